@@ -19,11 +19,14 @@ from pathlib import Path
 from time import monotonic, time
 from typing import Any
 
+import psutil
+
 from managers.machine.node_folder import NodeFolder
 from tests.browser.chromium import Page, chromium
 from tests.e2e.programs.loop_process import GAME
 from tests.killer.cluster import learning_settings
 from tests.support.nodes.process_cluster import JsonResponse, ProcessCluster, is_converged
+from tests.support.system.waiting import DEADLINE_S
 from tests.tidy import ROOT
 from tests.unit.registry.nets import saved_net
 
@@ -31,12 +34,16 @@ NAMES = "abc"
 VIEWS = ("overview", "machines", "jobs", "models", "games", "events")
 WIDTHS = (390, 768, 1280, 1920)
 TOKEN = secrets.token_hex(16)
-FIRST_S = 1.0  # limit for the first sentence
+FIRST_S = 1.0  # limit for the CPU time of the first sentence
 GOES_ON_S = 5.0  # limit for the page after the kill
 PROMOTION_S = 420.0  # for the first champion on a busy machine
-OPENED = 5  # times
 REFUSED = "Failed to load resource: the server responded"  # how Chromium notes a refusal, which the page then explains
-WATCH = """new MutationObserver(() => {
+# Notes when the first sentence appears, and drops all timers but the short ones with which Preact runs its effects.
+WATCH_WITHOUT_TIMERS = """for (const name of ['setTimeout', 'setInterval']) {
+  const start = window[name];
+  window[name] = (work, ms = 0) => (ms < 100 ? start(work, ms) : 0);
+}
+new MutationObserver(() => {
   const text = document.querySelector('main h1')?.innerText;
   if (text && !window.firstMs) window.firstMs = performance.now();
 }).observe(document, { childList: true, subtree: true, characterData: true })"""
@@ -82,14 +89,26 @@ class DashboardSession:
     # ---- what is promised ----
 
     async def opens(self) -> None:
-        """The first sentence is there soon; the first time nothing is in the browser's cache."""
-        await self.page.call("Page.addScriptToEvaluateOnNewDocument", source=WATCH)
-        times = []
-        for _ in range(OPENED):
-            await self.page.open(f"http://127.0.0.1:{self.cluster.ports[self.node]}/dashboard")
-            times.append(round(float(str(await self.page.until("window.firstMs"))) / 1000, 2))
-        self.limit("first_sentence_s", times[0], FIRST_S)
-        self.figures["first_sentence_again_s"] = sorted(times[1:])[len(times) // 2 - 1]
+        """With an empty cache, the first sentence waits for no timer, and costs the page and the node little CPU time.
+
+        The time on the clock is only reported, because it includes the wait for the host's cores.
+        """
+        url = f"http://127.0.0.1:{self.cluster.ports[self.node]}/dashboard"
+        node = psutil.Process(self.cluster.processes[self.node].pid)
+        watch = await self.page.call("Page.addScriptToEvaluateOnNewDocument", source=WATCH_WITHOUT_TIMERS)
+        await self.page.call("Performance.enable", timeDomain="threadTicks")
+        node_before_s = cpu_s(node)
+        async with asyncio.timeout(DEADLINE_S):
+            await self.page.open(url)
+            first_ms = await self.page.until("window.firstMs")
+        node_s = cpu_s(node) - node_before_s
+        metrics = (await self.page.call("Performance.getMetrics"))["metrics"]
+        page_s = next(metric["value"] for metric in metrics if metric["name"] == "TaskDuration")
+        self.limit("first_sentence_cpu_s", round(node_s + page_s, 2), FIRST_S)
+        self.figures["first_sentence_s"] = round(float(str(first_ms)) / 1000, 2)
+
+        await self.page.call("Page.removeScriptToEvaluateOnNewDocument", identifier=watch["identifier"])
+        await self.page.open(url)
         await self.page.js("window.isSame = true")  # gone after a reload
 
     async def shows_a_job_moving(self) -> None:
@@ -198,6 +217,12 @@ class DashboardSession:
         refusals = sorted({it.split("/", 3)[-1] for it in self.page.errors if it.startswith(REFUSED)})
         self.faults += [it for it in self.page.errors if not it.startswith(REFUSED)]
         return {**self.figures, "refused_requests": refusals, "faults": self.faults}
+
+
+def cpu_s(process: psutil.Process) -> float:
+    """The CPU time of a process so far, without that of its children."""
+    times = process.cpu_times()
+    return times.user + times.system
 
 
 def champion(status: JsonResponse) -> dict[str, Any]:
