@@ -80,6 +80,11 @@ class CurveStrengths(HiddenStrengths):
 
     def trained(self, task: TrainingTask) -> str:
         name = self.name_of(task)
+        self.record_training(name, task)
+        return name
+
+    def record_training(self, name: str, task: TrainingTask) -> None:
+        """Give the net that a run has made its size and its strength."""
         parent_size = self.net_size(task.parent)
         self.size[name] = task.size or parent_size
 
@@ -91,7 +96,6 @@ class CurveStrengths(HiddenStrengths):
 
         noise = float(self._rng(task.seed).normal(0, self.curve.noise_elo))
         self.elo[name] = EXPERT_ELOS[task.game] + self.curve.gain(self.experience[name]) + noise
-        return name
 
     def gauntlet(self, task: GauntletTask) -> GauntletOutcome:
         true_elo = self.elo[task.candidate]

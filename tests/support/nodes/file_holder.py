@@ -53,16 +53,22 @@ def write_fake_shard(
     folder: Path, content: bytes, *, hour: float = 0, rows: int = 10, game: str = GAME
 ) -> ShardManifest:
     """A shard whose arrays are any bytes; its manifest names them."""
+    key = ConfigKey.parse(game)
     head = ShardHeader(
-        config_key=ConfigKey.parse(game),
-        swap=True,
+        config_key=key,
+        swap=key.players == 2,
         players=(ShardPlayer("net", "ab" * 32),),
         search={"simulations": 8},
         seed=1,
         host="here",
         created_at=NOON + timedelta(hours=hour),
     )
-    manifest = ShardManifest(BlobRef.from_bytes(content), head, RULES_DIGEST, ShardCounts(2, 60, 40, rows))
+    return write_shard_files(folder, content, head, ShardCounts(2, 60, 40, rows))
+
+
+def write_shard_files(folder: Path, content: bytes, header: ShardHeader, counts: ShardCounts) -> ShardManifest:
+    """Store any bytes as the arrays of a shard with this manifest."""
+    manifest = ShardManifest(BlobRef.from_bytes(content), header, RULES_DIGEST, counts)
     folder.mkdir(parents=True, exist_ok=True)
     (folder / f"{manifest.stem}{ARRAYS_SUFFIX}").write_bytes(content)
     (folder / f"{manifest.stem}{MANIFEST_SUFFIX}").write_bytes(manifest.to_json())

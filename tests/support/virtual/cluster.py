@@ -20,6 +20,7 @@ from aiohttp import web
 
 from managers.promotion.net_importer import NetImporter
 from p2p.cli import node as node_cli
+from p2p.exchange.shard_reader import ShardReaderProcess
 from p2p.membership.join.guest_tokens import redeem_join_token
 from p2p.node import orchestrator, running
 from p2p.node.display import NullDisplay
@@ -30,7 +31,7 @@ from tests.support.nodes.process_cluster import COMPUTES, WAIT_S, ProcessCluster
 from tests.support.system.cli_runner import run_cli
 from tests.support.system.ports import free_port
 from tests.support.virtual.clock import install_clock
-from tests.support.virtual.fake_jobs import FakeJobs, FakeLauncher, read_fake_net
+from tests.support.virtual.fake_jobs import FakeJobs, FakeLauncher
 from tests.support.virtual.machines import install_machines
 from tests.support.virtual.scheduler import Scheduler
 
@@ -50,7 +51,7 @@ class VirtualCluster(ProcessCluster):
         super().__init__(folder, names, SETTINGS)
         self.patch = patch  # undone after the nodes have ended
         self.scheduler = Scheduler()
-        self.jobs = FakeJobs(seed)
+        self.jobs = FakeJobs(seed, self.scheduler.true_time)
         self.nodes = {}  # the latest Node of each name
         self.on_node = []  # functions that are called with each new Node, before it starts
         self._shutdowns = {}
@@ -61,7 +62,8 @@ class VirtualCluster(ProcessCluster):
         patch.setattr(random, "_urandom", random.Random(seed).randbytes)  # the source of `secrets`
         patch.setattr(orchestrator, "Node", self._record_node)
         patch.setattr(orchestrator, "LocalLauncher", self._create_launcher)
-        patch.setattr(NetImporter, "_read_in_subprocess", read_fake_net)
+        patch.setattr(NetImporter, "_read_in_subprocess", lambda *arguments: self.jobs.read_net(*arguments))
+        patch.setattr(ShardReaderProcess, "_send_query", self.jobs.shards.check)
 
     @property
     def current(self):
@@ -71,15 +73,18 @@ class VirtualCluster(ProcessCluster):
     # ---- starting and stopping ----
 
     def start(self, name, peers=(), *own, environment=None, companion=None, display=None):
-        assert name not in self.processes, f"{name} is already running"
         self.machines[name].environment = dict(environment or {})
         overrides = dict(map(parse_override, (*self.settings, *own)))
         overrides |= {"node.node_id": name, "node.port": self.ports[name], "node.data_dir": str(self.folder / name)}
         if peers:
             overrides["node.peers"] = ",".join(f"127.0.0.1:{self.ports[peer]}" for peer in peers)
         loaded = load_settings(overrides=overrides, environment=self.machines[name].environment)
+        self.run_node(name, loaded, running.NodeRunOptions(must_listen=True, companion=companion), display)
+
+    def run_node(self, name, loaded, options, display=None):
+        """Start a node with the settings that a command has loaded."""
+        assert name not in self.processes, f"{name} is already running"
         self._shutdowns[name] = ShutdownState()
-        options = running.NodeRunOptions(must_listen=True, companion=companion)
         main = running._run_until_stopped(
             self._shutdowns[name], loaded.settings, options, display or NullDisplay(), loaded.provenance
         )
@@ -96,10 +101,15 @@ class VirtualCluster(ProcessCluster):
     def start_guest(self, host, *own, token=None, environment=None):
         """Start a node with a join token, by default a new one from `host`; returns its name."""
         token = token or self.request(host, "POST", "/admin/tokens", {})["tokens"][0]["token"]
+        name = self.redeem_token(token)
+        self.start(name, (), *own, environment=environment)
+        return name
+
+    def redeem_token(self, token):
+        """Prepare the folder of a guest; returns its name."""
         name = redeem_join_token(self.folder / "guest", token)
         (self.folder / "guest").rename(self.folder / name)
         self.ports[name] = self._choose_port()
-        self.start(name, (), *own, environment=environment)
         return name
 
     def send_signal(self, name, number):
@@ -127,11 +137,15 @@ class VirtualCluster(ProcessCluster):
         folder = self.folder / name
         self.scheduler.run(WAIT_S, folder.exists)
         crashed = shutil.copytree(folder, f"{folder}.crashed", symlinks=True, ignore=shutil.ignore_patterns("*.sock"))
-        self.scheduler.kill(name, WAIT_S)
-        del self.processes[name]
-        self.unfreeze(name)
-        shutil.rmtree(folder)
+        self.destroy(name)
         shutil.move(crashed, folder)
+
+    def destroy(self, name):
+        """Lose a machine with its disk."""
+        self.scheduler.kill(name, WAIT_S)
+        self.processes.pop(name, None)
+        self.unfreeze(name)
+        shutil.rmtree(self.folder / name)
 
     def freeze(self, name):
         self.frozen.add(name)

@@ -2,15 +2,16 @@
 
 import asyncio
 import io
-import json
 import os
 import secrets
 import time
 import zipfile
-from contextlib import AbstractAsyncContextManager
+from collections import defaultdict
+from contextlib import AbstractAsyncContextManager, contextmanager
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from functools import cache
 from itertools import count
-from pathlib import Path
 
 from managers.jobs.multiprocess_selfplay import PROCESS_SEPARATOR
 from managers.jobs.reports import ReportQueue
@@ -19,44 +20,82 @@ from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gate.gauntlet_result import write_gauntlet
 from ringrift_core.evaluation.matches.match_file import StoredGame, StoredMatch, write_match
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.jobs.spec import SPEC_ADAPTER
 from ringrift_core.nn.formats import checkpoint_metadata as checkpoints
-from ringrift_core.registry.checkpoint_import import register_verified_net
+from ringrift_core.players.ladder import EXPERT_ELOS
+from ringrift_core.players.names import expert_net_path
+from ringrift_core.registry.checkpoint_import import ADAPT, register_verified_net
+from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.storage import make_folder, write_atomic
-from tests.sim.cluster.hidden_strengths import FIRST_ELO, HiddenStrengths
-from tests.support.nodes.file_holder import NOON, write_fake_shard
+from tests.sim.cluster.hidden_strengths import FIRST_ELO
+from tests.sim.cluster.learning_curves import CurveStrengths, Experience
+from tests.support.nodes.file_holder import NOON
+from tests.support.virtual.fake_shards import FakeShards, Lie, find_player
 
-WORK_S = 5.0  # for one shard, or for a whole job of another kind
-SHARD_GAMES = 2  # as in `write_fake_shard`
-SHARD_SAMPLES = 2000
-GAIN_ELO = 300.0  # of each net over its parent, so that it passes the gate
+GAIN_ELO = 300.0  # of each net over its parent unless a curve is given, so that it passes the gate
+INVENTED_ELO = {Lie.WINS: 400.0, Lie.LOSSES: -600.0}
+
+
+@dataclass(frozen=True)
+class Pace:
+    """How fast fake jobs are."""
+
+    work_s: float = 5.0  # for a whole job, except selfplay
+    shard_s: float = 5.0
+    shard_games: int = 2
+    shard_samples: int = 2000
+
+
+@dataclass(frozen=True)
+class StartedJob:
+    """A process that a node has launched."""
+
+    at: float  # true time
+    node: str
+    kind: str
+    task: object  # None for work that a node does on its own
+    producers: set[str] = field(default_factory=set)  # of the shards that a training run reads
 
 
 def utc_now():
     return datetime.fromtimestamp(time.time(), UTC)
 
 
-def read_fake_net(importer, path, key, *_flags):
-    """In place of the child process that reads a net's weights."""
-    return register_verified_net(importer._folder.models, path, key, utc_now(), lambda _: True)
+@cache
+def bundled_elos():
+    """By digest."""
+    return {file_sha256(expert_net_path(ConfigKey.parse(game))): elo for game, elo in EXPERT_ELOS.items()}
 
 
 class FakeJobs:
-    """What the jobs of all nodes share."""
+    """What the jobs of all nodes share. Set `strengths.curve` to let trained nets follow a LearningCurve."""
 
-    def __init__(self, seed):
-        self.strengths = HiddenStrengths(seed)
+    def __init__(self, seed, true_time):
+        self.strengths = CurveStrengths(seed, curve=None)
+        self.strengths.elo |= bundled_elos()
+        self.shards = FakeShards()
+        self.pace = Pace()
         self.faults = {}  # by kind of job: "error" or "hang"
         self.faults_hit = set()
+        self.lies = defaultdict(set)  # by node
+        self.forged_gauntlets = set()  # stems
         self.running = []
-        self.games_played = 0
+        self.started = []
+        self.true_time = true_time
+
+    @property
+    def games_played(self):
+        return self.shards.games.total()
 
     def running_on(self, node):
         return [job for job in self.running if job.node.name == node]
 
-    def register_net(self, folder, game, parent=None, size="nano"):
+    def register_net(self, folder, game, parent=None, size="nano", samples=0):
         """Add a checkpoint without weights to a node's registry."""
         key = ConfigKey.parse(game)
-        metadata = checkpoints.CheckpointMetadata(len(self.strengths.elo), NOON.isoformat(), parent=parent)
+        train = {"samples_total": samples}
+        version = len(self.strengths.elo)
+        metadata = checkpoints.CheckpointMetadata(version, NOON.isoformat(), parent=parent, train=train)
         fields = checkpoints.description_to_dict(checkpoints.CheckpointDescription(key, size, metadata, 1))
         content = io.BytesIO()
         with zipfile.ZipFile(content, "w") as archive:
@@ -66,6 +105,18 @@ class FakeJobs:
         write_atomic(path, checkpoints.add_zip_comment(content.getvalue(), fields))
         net = register_verified_net(folder.models, path, key, utc_now(), lambda _: True, moves=True)
         self.strengths.elo[net.sha256] = self.strengths.elo.get(parent, FIRST_ELO) + GAIN_ELO
+        return net
+
+    def read_net(self, importer, path, key, *flags):
+        """In place of the child process that reads a net's weights, or adapts them to another game."""
+        if ADAPT not in flags:
+            return register_verified_net(importer._folder.models, path, key, utc_now(), lambda _: True)
+        net = self.register_net(importer._folder, str(key), parent=path.stem)
+        if curve := self.strengths.curve:  # half of what the net has learned carries over
+            source = self.strengths.experience[path.stem]
+            experience = Experience(str(key), source.millions / 2)
+            self.strengths.experience[net.sha256] = experience
+            self.strengths.elo[net.sha256] = EXPERT_ELOS[str(key)] + curve.gain(experience)
         return net
 
 
@@ -80,12 +131,17 @@ class FakeJob:
         self.queue = ReportQueue()
         self._jobs = jobs
         self._worked_at = time.monotonic()
-        self._spec = json.loads(request.spec)
+        self._spec = SPEC_ADAPTER.validate_json(request.spec)
         active = node.jobs.running.get(request.name.partition(PROCESS_SEPARATOR)[0])
         self._task = active and active.job.task  # None for work that a node does on its own
+        self._lies = jobs.lies[node.name]
+        self._record = StartedJob(jobs.true_time(), node.name, request.kind, self._task)
+        if request.kind == "training":
+            self._record.producers.update(shard.node for data in self._spec.data for shard in jobs.shards.find_in(data))
         self._work = asyncio.create_task(self._run())
         self._work.add_done_callback(self._clean_up)
         jobs.running.append(self)
+        jobs.started.append(self._record)
 
     async def reports(self):
         while (report := await self.queue.get()) is not None:
@@ -116,42 +172,54 @@ class FakeJob:
         return JobExit(ExitCause.DONE, 0, None, "", 0.0)
 
     async def _compute(self):
-        await asyncio.sleep(WORK_S)
+        pace = self._jobs.pace
+        await asyncio.sleep(pace.shard_s if self.request.kind == "selfplay" else pace.work_s)
         while fault := self._jobs.faults.get(self.request.kind):
             self._jobs.faults_hit.add(self.request.kind)
             if fault == "error":
                 raise StorageError("planted")
-            await asyncio.sleep(WORK_S)
+            await asyncio.sleep(pace.work_s)
         self._worked_at = time.monotonic()
 
     async def selfplay(self):
-        game = self._spec["game"]
+        pace = self._jobs.pace
+        player = find_player(self._spec)
         for shards in count(1):
+            if player != find_player(self._spec):
+                player = find_player(self._spec)
+                await self.queue.put({"event": "net", "model": player})
             write_atomic(self.request.folder / "progress", b"")  # fails on a full disk
-            hour = (utc_now() - NOON).total_seconds() / 3600
-            folder = self.node.folder.shards(game)
-            shard = write_fake_shard(folder, secrets.token_bytes(1000), hour=hour, rows=SHARD_SAMPLES, game=game)
-            if not asyncio.get_running_loop().is_killed:
-                self._jobs.games_played += SHARD_GAMES
-            games = shards * SHARD_GAMES
-            totals = {"games": games, "written_games": games, "written_samples": shards * SHARD_SAMPLES}
-            await self.queue.put({"event": "shard", "name": f"{shard.stem}.npz", "games": SHARD_GAMES})
+            name = self._jobs.shards.write(self.node, self._spec, pace.shard_games, pace.shard_samples, self._lies)
+            games = shards * pace.shard_games
+            totals = {"games": games, "written_games": games, "written_samples": shards * pace.shard_samples}
+            await self.queue.put({"event": "shard", "name": name, "games": pace.shard_games})
             await self.queue.put({"event": "progress", **totals})
-            if 0 < self._spec["games"] <= games:
+            if 0 < self._spec.games <= games:
                 break
             await self._compute()
         return totals
 
     async def training(self):
-        parent = self._spec["parent"] and Path(self._spec["parent"]).stem
-        net = self._jobs.register_net(self.node.folder, self._spec["game"], parent, self._spec["size"] or "nano")
-        return {**net.model_dump(), "rows": SHARD_SAMPLES, "steps": 1, "validation": {}}
+        spec = self._spec
+        strengths = self._jobs.strengths
+        parent = spec.parent and spec.parent.stem
+        parent_record = self.node.state.learner(spec.game).nets.get(parent)
+        samples = spec.steps * spec.batch + (parent_record.samples_total if parent_record else 0)
+        size = spec.size or strengths.net_size(parent)
+        net = self._jobs.register_net(self.node.folder, spec.game, parent, size, samples)
+        if strengths.curve:
+            strengths.record_training(net.sha256, self._task)
+        return {**net.model_dump(), "rows": self._jobs.pace.shard_samples, "steps": spec.steps, "validation": {}}
 
     async def gauntlet(self):
         strengths = self._jobs.strengths
-        result = strengths.results[strengths.gauntlet(self._task).result]
+        lies = self._lies & {Lie.WINS}
+        with self._inventing(lies, self._task.candidate):
+            result = strengths.results[strengths.gauntlet(self._task).result]
         rows = tuple(row.model_copy(update={"match": self._store_match(result, row)}) for row in result.rows)
-        path = write_gauntlet(Path(self._spec["out"]), result.model_copy(update={"rows": rows}))
+        path = write_gauntlet(self._spec.out, result.model_copy(update={"rows": rows}))
+        if lies:
+            self._jobs.forged_gauntlets.add(path.stem)
         return {
             "result": path.stem,
             "verdict": result.verdict.value,
@@ -161,13 +229,27 @@ class FakeJob:
         }
 
     async def evidence(self):
-        return {"fault": "", "decisions": 1}
+        is_forged = self._spec.result in self._jobs.forged_gauntlets
+        return {"fault": "its nets did not play these games" if is_forged else "", "decisions": 1}
 
     async def canary(self):
-        return self._jobs.strengths.canary(self._task).model_dump(mode="json")
+        with self._inventing(self._lies, self._task.model):
+            return self._jobs.strengths.canary(self._task).model_dump(mode="json")
 
     async def rating(self):
-        return self._jobs.strengths.rating(self._task).model_dump(mode="json")
+        with self._inventing(self._lies, self._task.model):
+            return self._jobs.strengths.rating(self._task).model_dump(mode="json")
+
+    @contextmanager
+    def _inventing(self, lies, net):
+        """Let a net play as if it were stronger or weaker, if the node lies."""
+        elos = self._jobs.strengths.elo
+        true_elo = elos[net]
+        elos[net] += sum(INVENTED_ELO.get(lie, 0.0) for lie in lies)
+        try:
+            yield
+        finally:
+            elos[net] = true_elo
 
     def _store_match(self, result, row):
         """A match of one block, since the leader fetches the matches of a gauntlet."""
@@ -182,7 +264,7 @@ class FakeJob:
             created_at=NOON,
             games=tuple(StoredGame(opening=0, rotation=seat, **ending) for seat in range(players)),
         )
-        return write_match(Path(self._spec["out"]), match).stem
+        return write_match(self._spec.out, match).stem
 
 
 class FakeLauncher(AbstractAsyncContextManager):

@@ -18,9 +18,10 @@ from managers.log.disk import DiskFile
 from managers.machine import state_manager
 from managers.machine.gpu_probe import GpuProbe, GpuSnapshot
 from managers.machine.hardware import CpuAndBootInfo, read_cpu_and_boot_id
+from managers.rental.traffic_costs import TrafficCounters
 from p2p.consensus.process import handle
 from p2p.consensus.process.main_loop import run_raft_process
-from p2p.exchange.shard_reader import ShardReaderProcess
+from p2p.rental.traffic_poller import read_network_counters
 from p2p.transport.tcp import read_round_trip_s
 from ringrift_core.config.environment import copy_environment
 from ringrift_core.system.cgroups import read_cgroups
@@ -40,6 +41,9 @@ class Machine:
 
     environment: dict = field(default_factory=dict)
     is_disk_full: bool = False
+    free_bytes: int = FREE_BYTES  # while the disk is not full
+    cores: int = CORES
+    traffic: TrafficCounters = field(default_factory=lambda: TrafficCounters(received_bytes=0, sent_bytes=0))
     gpus: GpuSnapshot = field(default_factory=GpuSnapshot)
 
 
@@ -102,12 +106,6 @@ class RaftPopen:
         self._process.kill()
 
 
-async def read_shards_inline(_reader, query):
-    from ringrift_core.selfplay.reader import handle_request  # loads the rules, which few tests need
-
-    return await asyncio.to_thread(handle_request, query)
-
-
 def install_machines(patch, scheduler):
     """Returns the machines by name."""
     machines = defaultdict(Machine)
@@ -116,17 +114,21 @@ def install_machines(patch, scheduler):
     def current_name():
         return scheduler.current.machine if scheduler.current else ""
 
+    def current_machine():
+        return machines[current_name()]
+
     def open_owned_socket(connection, *arguments, **options):
         open_socket(connection, *arguments, **options)
         if scheduler.current and connection.type == socket.SOCK_STREAM:  # not that of the tests' fork server
             scheduler.current.adopt_socket(connection)
 
     replacements = {
-        copy_environment: lambda: {**os.environ, **machines[current_name()].environment},
-        read_cpu_and_boot_id: lambda *_: CpuAndBootInfo("virtual", CORES, current_name()),
+        copy_environment: lambda: {**os.environ, **current_machine().environment},
+        read_cpu_and_boot_id: lambda *_: CpuAndBootInfo("virtual", current_machine().cores, current_name()),
         read_cgroups: lambda *_: (),
+        read_network_counters: lambda: current_machine().traffic,
         read_round_trip_s: lambda _: 0.001,
-        usable_cores: lambda *_: CORES,
+        usable_cores: lambda *_: current_machine().cores,
         usable_memory: lambda *_: UsableMemory(MEMORY_BYTES, MEMORY_BYTES // 2),
     }
     rebind(patch, replacements)
@@ -135,16 +137,18 @@ def install_machines(patch, scheduler):
     patch.setattr("managers.files.shard_table.ThreadPoolExecutor", InlineExecutor)
     patch.setattr("p2p.transport.server.local_proxy._find_running_proxies", lambda *_: ())
     patch.setattr(CpuUtilizationMeter, "busy_percent", lambda _: 50.0)
-    patch.setattr(GpuProbe, "look", lambda _: machines[current_name()].gpus)
+    patch.setattr(GpuProbe, "look", lambda _: current_machine().gpus)
     patch.setattr(handle, "_spawn_raft_process", RaftPopen)
-    patch.setattr(ShardReaderProcess, "_send_query", read_shards_inline)
-    _install_disks(patch, lambda: machines[current_name()].is_disk_full)
+    _install_disks(patch, current_machine)
     return machines
 
 
-def _install_disks(patch, is_full):
+def _install_disks(patch, current_machine):
     """A full disk fails every durable write. Others skip their fsync, since no crash here loses the page cache."""
     write = DiskFile.write
+
+    def is_full():
+        return current_machine().is_disk_full
 
     def require_space(*_):
         if is_full():
@@ -155,7 +159,7 @@ def _install_disks(patch, is_full):
         require_space()
 
     def disk_usage(_path):
-        free = 0 if is_full() else FREE_BYTES
+        free = 0 if is_full() else current_machine().free_bytes
         return SimpleNamespace(total=DISK_BYTES, used=DISK_BYTES - free, free=free)
 
     class Connection(sqlite3.Connection):

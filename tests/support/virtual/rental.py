@@ -1,4 +1,4 @@
-"""A provider of machines for virtual nodes. Tests start the nodes of rented machines with `start_guest`."""
+"""A provider of machines for virtual nodes. Tests start their nodes with `start_guest`, or use RentedMachines."""
 
 from contextlib import nullcontext
 from unittest.mock import AsyncMock
@@ -6,9 +6,11 @@ from unittest.mock import AsyncMock
 from managers.rental.proof.records import ProofStep, passed
 from managers.rental.traffic_costs import TrafficPrice
 from p2p.rental.launch_spec import LOST_MINUTES
+from p2p.rental.providers.provider_factory import open_provider_client
 from tests.clouds.account import Account
 from tests.clouds.market import Host, Market, MarketTimings
 from tests.clouds.provider_server import KEY
+from tests.support.virtual.clock import rebind
 
 UNUSED_URL = "http://127.0.0.1:0"  # on loopback, so that machines may join nodes there
 API_KEY = {"VAST_API_KEY": KEY}  # the environment of a node that rents
@@ -16,14 +18,19 @@ RENTED_MACHINE = {"CONTAINER_ID": "1", "CONTAINER_API_KEY": KEY, "RENTAL_URL": U
 
 
 def open_market(cluster, hosts=1, *, has_stop_times=True):
+    """A market whose machines start at once, and whose calls take no time."""
     timings = MarketTimings(making_s=(1, 1), loading_s=(1, 1), listed_s=(0, 0))
     price = TrafficPrice(**dict.fromkeys(TrafficPrice.model_fields, 0.001))
     offered = [Host(f"host-{number}", traffic_price=price) for number in range(hosts)]
     market = Market(offered, cluster.scheduler.true_time, timings)
     market.account = Account(market, ends=has_stop_times)
-    account = nullcontext(market.account)
-    cluster.patch.setattr("p2p.rental.service.open_provider_client", lambda *_: account)
-    gpu_check = AsyncMock(return_value=passed(ProofStep.GPU, "virtual"))
-    cluster.patch.setattr("p2p.rental.proof.check_calls.check_gpus", gpu_check)
+    connect_provider(cluster, lambda: market.account)
     cluster.settings += (f"rental.vast_url={UNUSED_URL}", f"rental.source={UNUSED_URL}/source.tar")
     return market
+
+
+def connect_provider(cluster, open_account):
+    """Give nodes and commands the result of `open_account` in place of a provider's client. Its GPUs work."""
+    rebind(cluster.patch, {open_provider_client: lambda *_: nullcontext(open_account())})
+    gpu_check = AsyncMock(return_value=passed(ProofStep.GPU, "virtual"))
+    cluster.patch.setattr("p2p.rental.proof.check_calls.check_gpus", gpu_check)

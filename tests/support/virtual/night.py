@@ -1,0 +1,95 @@
+"""RentedNight: the main story in about twenty virtual minutes. An owner types `ringrift rent --budget`.
+
+    night = RentedNight(cluster, curve)
+    night.rent(50)
+    night.sleep(15 * 60)
+    night.summary()["strength"]["text"]
+
+Jobs and the rental's time limits are short, and all other intervals are the shipped ones.
+"""
+
+import json
+import time
+from contextlib import nullcontext
+
+import yaml
+
+from managers.rental.traffic_costs import TrafficPrice
+from p2p.cli.node_commands import rent_preview  # noqa: F401 - loaded now, so that it gets the fake provider
+from p2p.rental import cost_forecast, stopped_node  # noqa: F401
+from ringrift_core.config.loading import parse_override
+from tests.clouds.market import Host, Market, MarketTimings
+from tests.support.nodes.process_cluster import COMPUTES
+from tests.support.system.cli_runner import run_cli
+from tests.support.virtual.fake_jobs import Pace
+from tests.support.virtual.rental import API_KEY, UNUSED_URL
+from tests.support.virtual.rented_machines import RentedMachines
+
+OWNER = "a"
+HOSTS = 16
+MACHINES_MAX = 3  # each costs about a CPU second per virtual minute
+DOLLARS_PER_HOUR = 0.4
+TRAFFIC_PRICE = TrafficPrice(download=0.005, upload=0.02)  # makes traffic about a quarter of the bill
+TIMINGS = MarketTimings(making_s=(1, 5), loading_s=(10, 25), listed_s=(0, 10), late_s=(0, 10))
+PACE = Pace(work_s=10.0, shard_s=20.0, shard_games=100, shard_samples=10_000)
+RENTAL = {
+    "max_nodes": MACHINES_MAX, "check_seconds": 15, "lag_seconds": 30, "proof_seconds": 10, "start_minutes": 1.5,
+    "drain_minutes": 1, "lost_minutes": 3, "vast_url": UNUSED_URL, "source": f"{UNUSED_URL}/source.tar",
+}  # fmt: skip
+TICK_S = 1.0
+
+
+class RentedNight:
+    """Nets follow `curve`, a LearningCurve. `cluster.jobs` and `market` have the truth."""
+
+    def __init__(self, cluster, curve, seed=0, *, has_stop_times=False):
+        self.cluster = cluster
+        hosts = [Host(f"host-{number}", DOLLARS_PER_HOUR, traffic_price=TRAFFIC_PRICE) for number in range(HOSTS)]
+        self.market = Market(hosts, cluster.scheduler.true_time, TIMINGS, seed)
+        self.machines = RentedMachines(cluster, self.market, has_stop_times=has_stop_times)
+        self.folder = cluster.folder / OWNER
+        cluster.jobs.strengths.curve = curve
+        cluster.jobs.pace = PACE
+        cluster.scheduler.timer_slack_s = 1.0
+        cluster.patch.setattr("p2p.cli.commands.loop.run_foreground_node", self._start_owner)
+        cluster.patch.setattr("p2p.rental.sleep_inhibitor.inhibit_sleep", lambda _: nullcontext(""))
+
+    @property
+    def owner(self):
+        """The owner's latest Node."""
+        return self.cluster.nodes[OWNER]
+
+    def rent(self, dollars, *settings, environment=API_KEY):
+        """Type the command, with a file that has these further settings. Returns when the node is starting."""
+        content = {"rental": dict(RENTAL), "node": {"node_id": OWNER, "port": self.cluster.ports[OWNER]}}
+        for key, value in map(parse_override, (*self.cluster.settings, COMPUTES, *settings)):
+            section, _, name = key.partition(".")
+            content.setdefault(section, {})[name] = value
+        file = self.cluster.folder / "rent.yaml"
+        file.write_text(yaml.safe_dump(content))
+        self.cluster.machines[""].environment = dict(environment)
+        self.cluster.machines[OWNER].environment = dict(environment)
+        self.command("rent", file, "--budget", dollars)
+
+    def command(self, *words):
+        """Run a command on the owner's machine; returns its output."""
+        done = run_cli(*words, "--data-dir", self.folder)
+        assert done.returncode == 0, f"`ringrift {words[0]}` has failed: {done.stderr}"
+        return done.stdout
+
+    def summary(self):
+        return json.loads(self.command("status", "--summary", "--json"))
+
+    def sleep(self, seconds, until=lambda: False):
+        """Let the night go on; returns whether `until` came true before the time was up."""
+        deadline = time.monotonic() + seconds
+        while time.monotonic() < deadline:
+            if self.cluster.scheduler.run(min(TICK_S, deadline - time.monotonic()), until):
+                return True
+            self.machines.update()
+            self.cluster.raise_node_failures()
+        return False
+
+    def _start_owner(self, loaded, options, **_):
+        self.cluster.run_node(OWNER, loaded, options)
+        return 0

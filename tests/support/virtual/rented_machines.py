@@ -1,0 +1,147 @@
+"""RentedMachines: does what a provider's containers do. Each running machine gets a guest node and a watchdog."""
+
+import asyncio
+from dataclasses import dataclass
+
+from managers.machine.gpu_probe import Gpu, GpuSnapshot
+from managers.rental.provider import ProviderError
+from managers.rental.traffic_costs import GB, HOUR_S, INSTALL_GB, TrafficCounters
+from p2p.rental import own_machine
+from ringrift_core.errors import RingriftError
+from tests.clouds.account import Account
+from tests.clouds.market import MarketError, RentedMachine
+from tests.clouds.provider_server import KEY
+from tests.support.nodes.process_cluster import COMPUTES, WAIT_S
+from tests.support.virtual.clock import rebind
+from tests.support.virtual.cluster import OUTSIDE
+from tests.support.virtual.rental import connect_provider
+
+CORES = 4  # enough to train while it plays; each further one costs a selfplay process
+GPU_BYTES = 24 << 30
+GB_PER_HOUR = 3.0  # each way
+WATCH_S = 2.0
+
+
+@dataclass
+class Container:
+    machine: RentedMachine
+    environment: dict
+    started_at: float
+    ended_at: float | None = None
+
+
+class NodeAccount(Account):
+    """The provider as one node reaches it: calls take time, and fail while the node is cut off from OUTSIDE."""
+
+    def __init__(self, machines):
+        super().__init__(machines.market, self._travel, ends=machines.has_stop_times)
+        self._machines = machines
+
+    async def _travel(self, seconds):
+        cluster = self._machines.cluster
+        if cluster.current is None:  # a command, on the real clock
+            return
+        await asyncio.sleep(seconds)
+        self.is_key_revoked = self._machines.is_key_revoked
+        is_cut_off = frozenset((cluster.current, OUTSIDE)) in cluster.scheduler.network.cuts
+        if is_cut_off or cluster.scheduler.current.is_killed:
+            raise ProviderError("no route to the provider")
+
+
+class RentedMachines:
+    """Call `update` about once a second. With `has_stop_times` the provider stops machines by itself, like Runpod."""
+
+    def __init__(self, cluster, market, *, has_stop_times):
+        self.cluster = cluster
+        self.market = market
+        self.has_stop_times = has_stop_times
+        self.is_key_revoked = False
+        self.containers = {}  # all that have ever run, by the name of their node
+        self._started_ids = set()
+        self._updated_at = cluster.scheduler.now
+        connect_provider(cluster, lambda: NodeAccount(self))
+        rebind(cluster.patch, {own_machine.self_destruct: self._self_destruct})
+
+    @property
+    def running(self):
+        """The names of the nodes whose machines are running."""
+        return [name for name, container in self.containers.items() if container.ended_at is None]
+
+    def update(self):
+        """Start and end containers as the market says, and bill their traffic."""
+        computing = self.market.computing()
+        transferred_bytes = GB_PER_HOUR * GB * (self.cluster.scheduler.now - self._updated_at) / HOUR_S
+        self._updated_at = self.cluster.scheduler.now
+        for name in self.running:
+            machine = self.containers[name].machine
+            if machine in computing:
+                self._transfer(name, transferred_bytes, transferred_bytes)
+                self._collect_exit(name)
+            else:
+                self._end_container(name)
+        for machine in computing:
+            if machine.machine_id not in self._started_ids:
+                self._start_container(machine)
+
+    def restart_node(self, name):
+        self.cluster.start(name, (), COMPUTES, "node.spot=true", environment=self.containers[name].environment)
+
+    def _start_container(self, machine):
+        cluster = self.cluster
+        self._started_ids.add(machine.machine_id)
+        deadline_file = cluster.folder / f"deadline-{machine.machine_id}"
+        environment = {
+            **machine.order.environment,
+            "CONTAINER_ID": machine.machine_id,
+            "CONTAINER_API_KEY": KEY,
+            own_machine.DEADLINE_FILE: str(deadline_file),
+        }
+        name = cluster.redeem_token(environment["RENTAL_TOKEN"])
+        self.containers[name] = Container(machine, environment, cluster.scheduler.true_time())
+        gpu = Gpu(0, machine.host.gpu, f"GPU-{machine.machine_id}", GPU_BYTES, GPU_BYTES, busy_percent=90.0)
+        cluster.machines[name].gpus = GpuSnapshot((gpu,))
+        cluster.machines[name].cores = CORES
+        self._transfer(name, INSTALL_GB * GB, 0)
+
+        watchdog = _watchdog_name(name)
+        cluster.scheduler.clocks[watchdog] = cluster.scheduler.clocks[name]
+        cluster.scheduler.spawn(watchdog, self._watch(deadline_file, environment))
+        self.restart_node(name)
+
+    def _end_container(self, name):
+        self.containers[name].ended_at = self.cluster.scheduler.true_time()
+        self.cluster.scheduler.kill(_watchdog_name(name), WAIT_S)
+        self.cluster.destroy(name)
+
+    def _collect_exit(self, name):
+        """A node may exit because it was removed or cannot join. Only the renter or the watchdog ends its machine."""
+        process = self.cluster.processes.get(name)
+        if process is not None and process.is_closed():
+            error = self.cluster.wait_for_exit(name)
+            if not isinstance(error, RingriftError | None):
+                raise error
+
+    def _transfer(self, name, received_bytes, sent_bytes):
+        machine = self.containers[name].machine
+        self.market.transfer(machine.machine_id, received_bytes, sent_bytes)
+        counters = TrafficCounters(received_bytes=machine.received_bytes, sent_bytes=machine.sent_bytes)
+        self.cluster.machines[name].traffic = counters
+
+    async def _watch(self, path, environment):
+        deadline = own_machine.Deadline(path, float(environment[own_machine.FIRST_SECONDS]))
+        while True:
+            if deadline.remaining_s() <= 0:
+                self._self_destruct(environment)
+            await asyncio.sleep(WATCH_S)
+
+    def _self_destruct(self, environment):
+        try:
+            self.market.destroy(environment["CONTAINER_ID"])
+        except MarketError as error:
+            return str(error)
+        return ""
+
+
+def _watchdog_name(node):
+    """A machine of its own in the scheduler, because the watchdog outlives the node and its hangs."""
+    return f"{node}-watchdog"
