@@ -4,6 +4,7 @@ Records survive a kill and a power cut once `append` has returned, and `recover`
 (docs/design/state.md, file format: docs/formats/log.md). For one thread at a time; every call may block on the disk.
 """
 
+import errno
 import secrets
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -17,6 +18,7 @@ from managers.log.log_recovery import LOG, SNAPSHOT, file_name, parse_file_numbe
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import ADVICE, TEMP_PREFIX
 
+DISK_FULL = frozenset({errno.ENOSPC, errno.EDQUOT})  # network and copy-on-write file systems report it in the fsync
 SLICE_BYTES = 4 << 20  # a snapshot is written and flushed in steps of this size
 FILES_MAX = 64  # a snapshot is due after this many log files; every start adds one
 
@@ -49,6 +51,7 @@ class DurableLog:
         self._new_salt = partial(random_bytes, log_format.SALT_BYTES)
         self._segment: LogSegment | None = None
         self._unusable_reason = "is not open"
+        self._awaits_space = False  # an append has failed on a full disk, and is not undone yet
         self._last = 0
         self._snapshot = 0  # number of the newest snapshot that is known to be readable
         self._firsts: list[int] = []  # number of the first record of each log file
@@ -86,7 +89,7 @@ class DurableLog:
 
         Raises InvalidArgumentError if they are too large, and StorageError if the disk fails. After a failed write they
         are not in the log and never will be. After a failed fsync they may or may not be, and the log accepts nothing
-        more until it is opened again.
+        more until it is opened again. If the cause is a full disk, the log recovers as soon as there is space.
         """
         segment = self._current_segment()
         frame = log_format.encode_frame(segment.salt, segment.end, self._last + 1, bodies)
@@ -101,7 +104,11 @@ class DurableLog:
             except OSError:
                 self._undo_failed_write(segment)
                 raise
-            self._sync(segment.file.sync)
+            try:
+                self._sync(segment.file.sync)
+            except OSError as error:
+                self._awaits_space = error.errno in DISK_FULL
+                raise
 
         segment.end += len(frame)
         self._bytes += len(frame)
@@ -271,8 +278,9 @@ class DurableLog:
         try:
             segment.file.truncate(segment.end)
             segment.file.sync()
-        except OSError:
+        except OSError as error:
             self._unusable_reason = "a failed write to the log could not be undone; close and reopen the log"
+            self._awaits_space = error.errno in DISK_FULL
 
     def _sync(self, sync: Callable[[], None]) -> None:
         """Run an fsync. After a failure accept nothing more: no later fsync can tell what is on the disk."""
@@ -291,6 +299,13 @@ class DurableLog:
         return self._segment
 
     def _check_usable(self) -> None:
+        if self._awaits_space and self._segment is not None:
+            # Only the last write is in doubt, and nobody has relied on it, so cutting it off makes the log sound again.
+            with self._as_storage_errors():
+                self._segment.file.truncate(self._segment.end)
+                self._segment.file.sync()
+            self._awaits_space = False
+            self._unusable_reason = ""
         if self._unusable_reason:
             raise StorageError(f"{self._files.where}: {self._unusable_reason}")
 
@@ -299,6 +314,7 @@ class DurableLog:
             self._close_file(self._segment.file)
         self._segment = None
         self._unusable_reason = "is not open"
+        self._awaits_space = False
         self._files.unlock()
 
     def _close_file(self, file: LogFileProtocol) -> None:

@@ -477,6 +477,25 @@ def test_nothing_is_taken_after_a_failed_write_that_cannot_be_undone(tmp_path, m
     log.close()
 
 
+@pytest.mark.parametrize("failing", [["managers.log.disk.fsync_file"], ["os.pwrite", "managers.log.disk.fsync_file"]])
+def test_a_disk_that_reports_in_an_fsync_that_it_is_full_works_again_with_free_space(tmp_path, monkeypatch, failing):
+    def fail(*_: object) -> None:
+        raise OSError(errno.ENOSPC, "full")
+
+    log = opened(tmp_path)
+    log.append([b"before"])
+    with monkeypatch.context() as patch:
+        for name in failing:
+            patch.setattr(name, fail)
+        for _ in range(2):
+            with pytest.raises(StorageError, match="free some space"):
+                log.append([b"a refused record that is longer than the next"])
+    assert log.append([b"after"]) == 2
+    log.close()
+    assert log.recover().records == (b"before", b"after")
+    log.close()
+
+
 def test_a_disk_that_takes_a_few_bytes_at_a_time_loses_none(tmp_path, monkeypatch):
     write = os.pwrite
     monkeypatch.setattr(os, "pwrite", lambda handle, content, at: write(handle, content[:20], at))
