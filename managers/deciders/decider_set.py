@@ -32,7 +32,7 @@ class DeciderSet:
         self.training = TrainingCoordinator(settings)
         self.feedback = FeedbackLoopController(settings, is_refuted)
         self.shadow = ShadowTournament(settings, withdrawn_since)
-        self.ratings = RatingScheduler(settings, withdrawn_since)
+        self.ratings = RatingScheduler(settings)
         self.dispatcher = Dispatcher(settings, self.scheduler, quarantined, node_schemas)
         self.splitter = GauntletSplitter(settings, self.scheduler, node_schemas)
         self.rollbacks = RollbackManager(settings, withdrawn_since)

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from managers.cluster.backlogs import FIRST_GAME_S
 from managers.cluster.heartbeat_table import NodeReport
 from managers.cluster.usage_records import GpuEfficiency
+from managers.deciders.audit.withdrawn_ratings import without_withdrawn_ratings
 from managers.deciders.decision import failure_streak
 from managers.deciders.learning.growth import next_size
 from managers.deciders.learning.measured_gains import count_plateau_tests, find_confirmed_gains, find_stall_time
@@ -42,6 +43,7 @@ def build_cluster_view(
     state: ClusterState, settings: Settings, observed: RenterObservations, join_problem: str = ""
 ) -> ClusterView:
     """Build the view in time linear in members and jobs. `join_problem` says why no new machine could join."""
+    state = without_withdrawn_ratings(state)
     jobs = state.jobs.assigned_by_node()
     limit = find_demand_limit(state, settings, observed.efficiency)
     progress = None

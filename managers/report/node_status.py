@@ -6,7 +6,7 @@ Takes a few milliseconds per configuration, so call it in a thread.
 import math
 from collections import Counter
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import islice
 
 from managers.cluster.download_reports import NO_REPORTS, ChampionInstallReports
@@ -14,6 +14,7 @@ from managers.cluster.hardware_reports import OWN_VERSIONS, NodeVersions
 from managers.cluster.heartbeat_table import EMPTY_SNAPSHOT, NodesSnapshot
 from managers.cluster.self_description import build_gpu_reports
 from managers.cluster.usage_records import GpuEfficiency
+from managers.deciders.audit.withdrawn_ratings import without_withdrawn_ratings
 from managers.deciders.learning.measured_gains import find_gains
 from managers.deciders.learning.pacing import LearningLoopTuner
 from managers.deciders.learning.signal_computer import UnifiedSignalComputer
@@ -155,6 +156,7 @@ def build_node_status(sight: StatusInputs) -> status_records.NodeStatus:
 
 def build_status_and_conditions(inputs: StatusInputs) -> tuple[status_records.NodeStatus, tuple[Condition, ...]]:
     """Return the status of a node, and the conditions that were derived while building it."""
+    inputs = replace(inputs, state=without_withdrawn_ratings(inputs.state))
     status = _status_without_conditions(inputs)
     derived = tuple(_derive_dated_conditions(inputs, status))
     conditions = dedupe_conditions((*derived, *inputs.conditions))

@@ -38,7 +38,7 @@ class SelfplaySettings(SettingsSection):
         default="heuristic",
         description=(
             "player used for selfplay until the first net is trained; expert: the bundled net, which is trained "
-            "further and replaces any champion that is measurably weaker; none: a net with random weights"
+            "further and replaces a measurably weaker champion of other origin; none: a net with random weights"
         ),
     )
     bootstrap_games: int = Field(

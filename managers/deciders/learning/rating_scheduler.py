@@ -6,7 +6,6 @@ decide neither promotions nor automatic rollbacks.
 
 from collections.abc import Collection
 
-from managers.deciders.audit.canary_games import GetWithdrawn
 from managers.deciders.decision import Decision, backoff_condition, failure_streak, wait_condition
 from managers.deciders.learning.evaluation_budget import evaluation_cooldown_s, is_short_of_cores
 from managers.deciders.scheduling.job_resources import LARGE_BOARDS
@@ -32,9 +31,8 @@ LINK_GAP_ELO_MAX = 150.0  # a net so far ahead is a link itself, or its successo
 class RatingScheduler:
     """Decides which rating jobs to queue."""
 
-    def __init__(self, settings: Settings, withdrawn: GetWithdrawn = dict) -> None:
+    def __init__(self, settings: Settings) -> None:
         self._settings = settings
-        self._withdrawn = withdrawn
 
     def decide(self, state: ClusterState, now: float, only_nets: Collection[str] | None = None) -> Decision:
         """Queue the ratings that are due, including those of games that are served but not trained.
@@ -51,13 +49,11 @@ class RatingScheduler:
         return decision
 
     def needs_rating(self, state: ClusterState, learner: Learner) -> bool:
-        """Whether the champion is unrated, has met an earlier `expert`, or was rated by a withdrawn guest."""
+        """Whether the champion is unrated, or has met an earlier `expert`."""
         if state.schema_version < RatingTask.SINCE or learner.game in self._settings.paused_games:
             return False
         rating = None if learner.champion is None else learner.ladder_ratings.get(learner.champion)
-        if rating is None or rating.vs_bundled.opponent in VERSIONED_EXPERTS[:-1]:
-            return True
-        return rating.node in self._withdrawn()
+        return rating is None or rating.vs_bundled.opponent in VERSIONED_EXPERTS[:-1]
 
     def _queue_rating(self, state: ClusterState, learner: Learner, reign: Reign, now: float) -> Decision:
         game = learner.game
@@ -76,7 +72,7 @@ class RatingScheduler:
             game=game,
             model=reign.sha256,
             bundled=NEWEST_EXPERT,
-            links=() if has_failed else choose_links(learner, self._withdrawn()),
+            links=() if has_failed else choose_links(learner),
             games=self._games_per_opponent(state, game),
             quick=is_short_of_cores(state, self._settings),
             no_net_baseline=not _has_passed_no_net_baseline(state, learner, reign),
@@ -107,7 +103,7 @@ class RatingScheduler:
         return min(games, evaluation.games_max or games)
 
 
-def choose_links(learner: Learner, withdrawn: Collection[str] = ()) -> tuple[RatingLink, ...]:
+def choose_links(learner: Learner) -> tuple[RatingLink, ...]:
     """Choose the former champions that serve as opponents above the top rung of the ladder.
 
     These *links* are the highest of a chain that begins at the top rung and rises in steps of LINK_STEP_ELO. A link is
@@ -118,7 +114,7 @@ def choose_links(learner: Learner, withdrawn: Collection[str] = ()) -> tuple[Rat
     top_elo: float = ladder_rungs(learner.game)[-1].elo
     has_reached_step = False
     for sha256, rating in learner.ladder_ratings.items():
-        if sha256 == learner.champion or sha256 in learner.blocked or rating.node in withdrawn:
+        if sha256 == learner.champion or sha256 in learner.blocked:
             continue
         if has_reached_step or rating.elo >= top_elo + LINK_GAP_ELO_MAX:
             links.append(RatingLink(sha256=sha256, elo=rating.elo, margin=rating.margin, bound=rating.bound))

@@ -8,8 +8,10 @@ players. Such a net passes its gauntlet long before one that begins with games o
 
 from collections.abc import Collection, Iterator, Mapping
 
+from managers.deciders.audit.withdrawn_ratings import without_withdrawn_ratings
 from managers.deciders.decision import wait_condition
 from managers.deciders.learning.growth import can_serve
+from managers.deciders.learning.measured_gains import list_surviving_reigns
 from managers.runtime.condition import Condition, ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Promote
@@ -65,11 +67,21 @@ def needs_bundled_net(state: ClusterState, game: str, settings: Settings) -> boo
     """Whether the bundled net should become champion, because the game has none or a measurably weaker one."""
     if settings.selfplay.bootstrap != "expert" or state.schema_version < BundledNet.SINCE:
         return False
-    learner = state.learner(game)
+    learner = without_withdrawn_ratings(state).learner(game)
     if learner.champion is None:
         return True
     result = result_against_bundled(learner, learner.champion)
-    return settings.promotion.auto_promote and result is not None and result.is_weaker
+    if not settings.promotion.auto_promote or result is None or not result.is_weaker:
+        return False
+    return not _descends_from_bundled_net(learner, result.opponent)
+
+
+def _descends_from_bundled_net(learner: Learner, name: str) -> bool:
+    """Whether only verified gauntlets lead from this bundled net to the champion. One rating does not outweigh them."""
+    first_reign, *later_reigns = list_surviving_reigns(learner)
+    start = result_against_bundled(learner, first_reign.sha256)
+    is_bundled_start = start is not None and start.is_bundled_net and start.opponent == name
+    return is_bundled_start and all(reign.kind == "gate" for reign in later_reigns)
 
 
 def build_bundled_promotion(learner: Learner, sha256: str) -> Promote:
@@ -115,6 +127,7 @@ def list_related_champions(state: ClusterState, game: str) -> list[tuple[str, st
     not come from more players. A larger board changes less than another player does, so the nearest number of players
     comes first.
     """
+    state = without_withdrawn_ratings(state)
     learner = state.learner(game)
     if _has_pending_import(learner):
         return []

@@ -1,6 +1,7 @@
 """Builds the ClusterSummary of a period. Trends come from the same measurements that size and end a rental."""
 
 from managers.cluster.learning_duties import DUTY_OF_JOB
+from managers.deciders.audit.withdrawn_ratings import without_withdrawn_ratings
 from managers.deciders.learning.limits import CANDIDATES_STUCK
 from managers.deciders.learning.measured_gains import has_levelled_off
 from managers.rental.cluster_view import GameProgress
@@ -49,7 +50,7 @@ TREND_TEXTS = {
 
 def build_summary(inputs: SummaryInputs, period: str = DEFAULT_PERIOD) -> ClusterSummary:
     """Build the summary; call it in a thread. Raises InvalidArgumentError for an unknown period."""
-    state = inputs.state
+    state = without_withdrawn_ratings(inputs.state)
     status = inputs.status
     if period == DEFAULT_PERIOD and not inputs.budget_set_at:
         period = "all"

@@ -383,7 +383,7 @@ class SimLeader:
             "RUN_HELPER": partial(decide_helper_jobs, settings),
             "FEEDBACK_LOOP": FeedbackLoopController(settings).decide,
             "SHADOW_TOURNAMENT": ShadowTournament(settings, lambda: sim.verification.withdrawn).decide,
-            "RATINGS": RatingScheduler(settings, lambda: sim.verification.withdrawn).decide,
+            "RATINGS": RatingScheduler(settings).decide,
             "AUTO_PROMOTION": PromotionController(
                 LiveSettings(settings), lambda _, stem: sim.world.results[stem], sim.verification.find_promotion_blocker
             ).decide,

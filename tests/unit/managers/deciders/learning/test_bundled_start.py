@@ -109,6 +109,18 @@ def test_only_a_measurably_weaker_champion_is_replaced(wins, overrides, is_repla
     assert needs_bundled_net(with_champion(wins).state, GAME, improve(overrides)) is is_replaced
 
 
+@pytest.mark.parametrize("has_passed_gate", [True, False])
+def test_one_rating_does_not_outweigh_the_gauntlets_that_lead_from_the_bundled_net(has_passed_gate):
+    cluster = single_node()
+    adopt_bundled_net(cluster)
+    if has_passed_gate:
+        cluster.add_champion(A)
+    else:
+        cluster.force_promote(A)
+    rate_champion(cluster, vs_bundled=rating_outcome(2000, wins=20).vs_bundled)
+    assert needs_bundled_net(cluster.state, GAME, improve()) is not has_passed_gate
+
+
 def test_neither_the_run_nor_the_samples_of_a_replaced_champion_are_used():
     cluster = with_champion()
     cluster.count_games(9000, rows=400_000)

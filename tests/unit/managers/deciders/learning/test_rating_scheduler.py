@@ -32,14 +32,14 @@ from tests.support.builders.cluster_state import (
 )
 from tests.support.builders.settings import build_settings
 from tests.unit.evaluation.ratings.test_performance import simulate_rating
-from tests.unit.managers.deciders.snapshots import RENTAL_1, make_learner, make_rating, make_state
+from tests.unit.managers.deciders.snapshots import make_learner, make_rating, make_state
 
 TOP_ELO = ladder_rungs(GAME)[-1].elo
 ABLATION = AblationResult(opponent="no_net", games=50, wins=50, share=1, low=0.9, high=1, outcome="passed")
 
 
-def queue(cluster, withdrawn=dict, **settings):
-    scheduler = RatingScheduler(build_settings(**settings), withdrawn)
+def queue(cluster, **settings):
+    scheduler = RatingScheduler(build_settings(**settings))
     return cluster.apply_decision(scheduler.decide(cluster.state, cluster.now))
 
 
@@ -67,13 +67,11 @@ def test_a_paused_game_is_not_rated():
     assert queue(cluster, paused_games=(GAME,)) == []
 
 
-def test_a_new_expert_and_a_withdrawn_guest_each_cause_a_new_rating(monkeypatch):
+def test_a_new_expert_causes_a_new_rating(monkeypatch):
     cluster = StateBuilder()
     cluster.force_promote(A)
     rate(cluster, 1900)
-    (job,) = queue(cluster, lambda: {cluster.node: 0.0})
-    cluster.complete(job.id, rating_outcome(1900))
-    monkeypatch.setattr(rating_scheduler, "VERSIONED_EXPERTS", (job.task.bundled, "expert-v99"))
+    monkeypatch.setattr(rating_scheduler, "VERSIONED_EXPERTS", (rating_scheduler.NEWEST_EXPERT, "expert-v99"))
     monkeypatch.setattr(rating_scheduler, "NEWEST_EXPERT", "expert-v99")
     assert rate(cluster, 1900, bundled="expert-v99").bundled == "expert-v99"
     assert queue(cluster) == []
@@ -218,8 +216,7 @@ def test_a_restricted_pass_rates_only_the_named_nets_that_passed_the_gate(how, o
 def test_a_link_follows_a_net_that_reached_the_next_step_or_is_far_ahead_itself(gains, excluded, links):
     top = ladder_rungs(GAME)[-1].elo
     learner = make_learner(
-        ladder_ratings={net: make_rating(top + gain, node=RENTAL_1) for net, gain in zip(NETS, gains, strict=False)},
+        ladder_ratings={net: make_rating(top + gain) for net, gain in zip(NETS, gains, strict=False)},
         **excluded,
     )
     assert [link.elo - top for link in choose_links(learner)] == links
-    assert choose_links(learner, withdrawn=[RENTAL_1]) == ()
