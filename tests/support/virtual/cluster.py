@@ -12,6 +12,7 @@ import signal
 import sys
 import time
 from contextlib import contextmanager
+from functools import partialmethod
 from itertools import product
 from unittest import mock
 
@@ -27,11 +28,12 @@ from p2p.node.display import NullDisplay
 from p2p.node.shutdown_signals import ShutdownState
 from ringrift_core.config.loading import load_settings, parse_override
 from ringrift_core.errors import RingriftError
+from ringrift_core.registry import model_registry
 from tests.support.nodes.process_cluster import COMPUTES, WAIT_S, ProcessCluster, is_converged
 from tests.support.system.cli_runner import run_cli
 from tests.support.system.ports import free_port
 from tests.support.virtual.clock import install_clock
-from tests.support.virtual.fake_jobs import FakeJobs, FakeLauncher
+from tests.support.virtual.fake_jobs import FakeJobs, FakeLauncher, describe_fake_net, read_fake_net
 from tests.support.virtual.machines import install_machines
 from tests.support.virtual.scheduler import Scheduler
 
@@ -51,18 +53,22 @@ class VirtualCluster(ProcessCluster):
         super().__init__(folder, names, SETTINGS)
         self.patch = patch  # undone after the nodes have ended
         self.scheduler = Scheduler()
-        self.jobs = FakeJobs(seed, self.scheduler.true_time)
+        self.jobs = FakeJobs(seed)
         self.nodes = {}  # the latest Node of each name
         self.on_node = []  # functions that are called with each new Node, before it starts
         self._shutdowns = {}
         self._suspended_at = {}
+        self._serving = {}  # the latest process of each node that has started
         self._build_node = orchestrator.Node
+        self._wait_for_stop = running._wait_for_stop
         install_clock(patch, self.scheduler)
         self.machines = install_machines(patch, self.scheduler)
         patch.setattr(random, "_urandom", random.Random(seed).randbytes)  # the source of `secrets`
         patch.setattr(orchestrator, "Node", self._record_node)
+        patch.setattr(running, "_wait_for_stop", self._record_start)
         patch.setattr(orchestrator, "LocalLauncher", self._create_launcher)
-        patch.setattr(NetImporter, "_read_in_subprocess", lambda *arguments: self.jobs.read_net(*arguments))
+        patch.setattr(NetImporter, "_read_in_subprocess", partialmethod(read_fake_net, self.jobs))
+        patch.setattr(model_registry, "_load_and_verify", describe_fake_net)
         patch.setattr(ShardReaderProcess, "_send_query", self.jobs.shards.check)
 
     @property
@@ -202,6 +208,10 @@ class VirtualCluster(ProcessCluster):
 
         return self.wait(read_statuses, limit_s)
 
+    def is_serving(self, name):
+        """Whether a node has finished starting. Unlike a request, this takes no time."""
+        return name in self.processes and self._serving.get(name) is self.processes[name]
+
     def raise_node_failures(self):
         for process in self.processes.values():
             if process.main.done():
@@ -262,6 +272,10 @@ class VirtualCluster(ProcessCluster):
         for listener in self.on_node:
             listener(node)
         return node
+
+    def _record_start(self, *arguments):
+        self._serving[self.current] = self.scheduler.current
+        return self._wait_for_stop(*arguments)
 
     def _create_launcher(self, *_, **__):
         return FakeLauncher(self.jobs, lambda: self.nodes[self.current].local)

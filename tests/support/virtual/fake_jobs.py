@@ -24,11 +24,11 @@ from ringrift_core.jobs.spec import SPEC_ADAPTER
 from ringrift_core.nn.formats import checkpoint_metadata as checkpoints
 from ringrift_core.players.ladder import EXPERT_ELOS
 from ringrift_core.players.names import expert_net_path
-from ringrift_core.registry.checkpoint_import import ADAPT, register_verified_net
+from ringrift_core.registry.checkpoint_import import ADAPT, admit_net, register_verified_net
 from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.storage import make_folder, write_atomic
 from tests.sim.cluster.hidden_strengths import FIRST_ELO
-from tests.sim.cluster.learning_curves import CurveStrengths, Experience
+from tests.sim.cluster.learning_curves import CURVES, CurveStrengths, Experience
 from tests.support.nodes.file_holder import NOON
 from tests.support.virtual.fake_shards import FakeShards, Lie, find_player
 
@@ -48,13 +48,10 @@ class Pace:
 
 @dataclass(frozen=True)
 class StartedJob:
-    """A process that a node has launched."""
-
-    at: float  # true time
+    name: str
     node: str
     kind: str
-    task: object  # None for work that a node does on its own
-    producers: set[str] = field(default_factory=set)  # of the shards that a training run reads
+    producers: set[str] = field(default_factory=set)  # of the shards that a training run can read
 
 
 def utc_now():
@@ -68,11 +65,12 @@ def bundled_elos():
 
 
 class FakeJobs:
-    """What the jobs of all nodes share. Set `strengths.curve` to let trained nets follow a LearningCurve."""
+    """What the jobs of all nodes share."""
 
-    def __init__(self, seed, true_time):
-        self.strengths = CurveStrengths(seed, curve=None)
+    def __init__(self, seed):
+        self.strengths = CurveStrengths(seed, CURVES["flat"])
         self.strengths.elo |= bundled_elos()
+        self.follows_curve = False
         self.shards = FakeShards()
         self.pace = Pace()
         self.faults = {}  # by kind of job: "error" or "hang"
@@ -81,11 +79,15 @@ class FakeJobs:
         self.forged_gauntlets = set()  # stems
         self.running = []
         self.started = []
-        self.true_time = true_time
 
     @property
     def games_played(self):
         return self.shards.games.total()
+
+    def follow_curve(self, curve):
+        """Let the strength of trained nets follow a LearningCurve, in place of GAIN_ELO."""
+        self.strengths.curve = curve
+        self.follows_curve = True
 
     def running_on(self, node):
         return [job for job in self.running if job.node.name == node]
@@ -107,17 +109,22 @@ class FakeJobs:
         self.strengths.elo[net.sha256] = self.strengths.elo.get(parent, FIRST_ELO) + GAIN_ELO
         return net
 
-    def read_net(self, importer, path, key, *flags):
-        """In place of the child process that reads a net's weights, or adapts them to another game."""
-        if ADAPT not in flags:
-            return register_verified_net(importer._folder.models, path, key, utc_now(), lambda _: True)
-        net = self.register_net(importer._folder, str(key), parent=path.stem)
-        if curve := self.strengths.curve:  # half of what the net has learned carries over
-            source = self.strengths.experience[path.stem]
-            experience = Experience(str(key), source.millions / 2)
-            self.strengths.experience[net.sha256] = experience
-            self.strengths.elo[net.sha256] = EXPERT_ELOS[str(key)] + curve.gain(experience)
-        return net
+
+def describe_fake_net(path, _sha256, key):
+    """In place of reading a net's weights."""
+    return checkpoints.parse_description(path, checkpoints.parse_zip_comment(path.read_bytes()), key)
+
+
+def read_fake_net(importer, jobs, path, key, *flags):
+    """In place of the child process that reads a net, or adapts it to another game."""
+    if ADAPT not in flags:
+        return admit_net(importer._folder.models, path, key, utc_now())
+    net = jobs.register_net(importer._folder, str(key), parent=path.stem)
+    if jobs.follows_curve:  # half of what the net has learned carries over
+        experience = Experience(str(key), jobs.strengths.experience[path.stem].millions / 2)
+        jobs.strengths.experience[net.sha256] = experience
+        jobs.strengths.elo[net.sha256] = EXPERT_ELOS[str(key)] + jobs.strengths.curve.gain(experience)
+    return net
 
 
 class FakeJob:
@@ -135,7 +142,7 @@ class FakeJob:
         active = node.jobs.running.get(request.name.partition(PROCESS_SEPARATOR)[0])
         self._task = active and active.job.task  # None for work that a node does on its own
         self._lies = jobs.lies[node.name]
-        self._record = StartedJob(jobs.true_time(), node.name, request.kind, self._task)
+        self._record = StartedJob(request.name, node.name, request.kind)
         if request.kind == "training":
             self._record.producers.update(shard.node for data in self._spec.data for shard in jobs.shards.find_in(data))
         self._work = asyncio.create_task(self._run())
@@ -207,7 +214,7 @@ class FakeJob:
         samples = spec.steps * spec.batch + (parent_record.samples_total if parent_record else 0)
         size = spec.size or strengths.net_size(parent)
         net = self._jobs.register_net(self.node.folder, spec.game, parent, size, samples)
-        if strengths.curve:
+        if self._jobs.follows_curve:
             strengths.record_training(net.sha256, self._task)
         return {**net.model_dump(), "rows": self._jobs.pace.shard_samples, "steps": spec.steps, "validation": {}}
 

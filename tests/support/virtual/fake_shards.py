@@ -29,8 +29,8 @@ class Lie(StrEnum):
 
 @dataclass(frozen=True)
 class FakeShard:
+    stem: str
     node: str
-    game: str
     counts: ShardCounts
     lies: frozenset[Lie]
 
@@ -63,7 +63,7 @@ class FakeShards:
         counts = ShardCounts(games, plies=2 * samples, decisions=samples, samples=samples)
         manifest = write_shard_files(node.folder.shards(spec.game), secrets.token_bytes(1000), header, counts)
         if not asyncio.get_running_loop().is_killed:
-            self.by_stem[manifest.stem] = FakeShard(node.name, spec.game, counts, frozenset(lies))
+            self.by_stem[manifest.stem] = FakeShard(manifest.stem, node.name, counts, frozenset(lies))
             self.games[node.name, spec.game] += games
         return f"{manifest.stem}.npz"
 

@@ -33,6 +33,11 @@ CORES = 2
 MEMORY_BYTES = 32 * 10**9
 DISK_BYTES = 10**12
 FREE_BYTES = DISK_BYTES // 2
+# No crash here loses the page cache or interrupts a transaction.
+FASTER_PRAGMAS = {
+    "PRAGMA synchronous = FULL": "PRAGMA synchronous = OFF",
+    "PRAGMA journal_mode = WAL": "PRAGMA journal_mode = MEMORY",
+}
 
 
 @dataclass
@@ -168,7 +173,7 @@ def _install_disks(patch, current_machine):
                 error = sqlite3.OperationalError("database or disk is full")
                 error.sqlite_errorname = "SQLITE_FULL"
                 raise error
-            return super().execute(sql.replace("synchronous = FULL", "synchronous = OFF"), *values)
+            return super().execute(FASTER_PRAGMAS.get(sql, sql), *values)
 
     patch.setattr(os, "fsync", require_space)
     patch.setattr(DiskFile, "write", write_what_fits)

@@ -17,6 +17,7 @@ import yaml
 from managers.rental.traffic_costs import TrafficPrice
 from p2p.cli.node_commands import rent_preview  # noqa: F401 - loaded now, so that it gets the fake provider
 from p2p.rental import cost_forecast, stopped_node  # noqa: F401
+from p2p.transport.client.unix_socket import fetch_blocking
 from ringrift_core.config.loading import parse_override
 from tests.clouds.market import Host, Market, MarketTimings
 from tests.support.nodes.process_cluster import COMPUTES
@@ -36,7 +37,7 @@ RENTAL = {
     "max_nodes": MACHINES_MAX, "check_seconds": 15, "lag_seconds": 30, "proof_seconds": 10, "start_minutes": 1.5,
     "drain_minutes": 1, "lost_minutes": 3, "vast_url": UNUSED_URL, "source": f"{UNUSED_URL}/source.tar",
 }  # fmt: skip
-TICK_S = 1.0
+TICK_S = 1.0  # also the least step of the clock
 
 
 class RentedNight:
@@ -48,9 +49,9 @@ class RentedNight:
         self.market = Market(hosts, cluster.scheduler.true_time, TIMINGS, seed)
         self.machines = RentedMachines(cluster, self.market, has_stop_times=has_stop_times)
         self.folder = cluster.folder / OWNER
-        cluster.jobs.strengths.curve = curve
+        cluster.jobs.follow_curve(curve)
         cluster.jobs.pace = PACE
-        cluster.scheduler.timer_slack_s = 1.0
+        cluster.scheduler.timer_slack_s = TICK_S
         cluster.patch.setattr("p2p.cli.commands.loop.run_foreground_node", self._start_owner)
         cluster.patch.setattr("p2p.rental.sleep_inhibitor.inhibit_sleep", lambda _: nullcontext(""))
 
@@ -58,6 +59,10 @@ class RentedNight:
     def owner(self):
         """The owner's latest Node."""
         return self.cluster.nodes[OWNER]
+
+    @property
+    def ledger(self):
+        return self.owner.renting.ledger
 
     def rent(self, dollars, *settings, environment=API_KEY):
         """Type the command, with a file that has these further settings. Returns when the node is starting."""
@@ -77,8 +82,15 @@ class RentedNight:
         assert done.returncode == 0, f"`ringrift {words[0]}` has failed: {done.stderr}"
         return done.stdout
 
+    def request(self, method, path, body=None):
+        """Call the owner's node through its Unix socket, as commands do."""
+        return json.loads(fetch_blocking(self.folder, method, path, body))
+
+    def status(self):
+        return self.request("GET", "/status")
+
     def summary(self):
-        return json.loads(self.command("status", "--summary", "--json"))
+        return self.request("GET", "/summary")
 
     def sleep(self, seconds, until=lambda: False):
         """Let the night go on; returns whether `until` came true before the time was up."""

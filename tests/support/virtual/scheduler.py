@@ -225,7 +225,8 @@ class Scheduler:
         for process in self.processes:
             process.kill()
         try:
-            assert self.run(limit_s, lambda: not self.processes), f"{machine} ignores its cancellation"
+            if not self.run(limit_s, lambda: not self.processes):
+                raise AssertionError(f"{machine} ignores its cancellation in {asyncio.all_tasks(self.processes[0])}")
         finally:
             self.processes = survivors
             self.now = killed_at

@@ -1,147 +1,166 @@
-"""Random faults and writes on a learning cluster, drawn from a seed, and the invariants that hold after healing.
+"""FaultSchedule: faults and writes on a learning cluster of three voters, and the invariants after healing."""
 
-    python -m tests.virtual.fault_schedule FOLDER --seeds 200
-
-The command skips the seeds that have passed in this folder before, and keeps the files of those that fail.
-"""
-
-import argparse
-import gc
 import http.client
 import json
 import logging
-import random
-import shutil
-import sys
-import time
-import traceback
-from collections import defaultdict
 from contextlib import closing, suppress
 from itertools import count
-from pathlib import Path
 
 from managers.promotion.net_importer import model_path_for_digest
-from managers.state.cluster_state import TransitionKind
+from managers.state.records.jobs import JobStatus
+from managers.state.state_machine import StateMachine
 from ringrift_core.registry.model_files import file_sha256
 from tests.support.nodes.process_cluster import REQUEST_S, is_converged
 from tests.support.virtual.clock import is_readable
-from tests.support.virtual.cluster import LEARNS, virtual_cluster
+from tests.support.virtual.cluster import LEARNS
+from tests.virtual.schedules.schedule import InvariantViolation, Schedule
 
 GAME = "hex8_2p"
 SETTING = "training.save_every"  # each write gives it a new value
 STEPS = 24
-ACTIONS = {  # weights of the methods of FaultSchedule
-    "crash": 2, "crash_raft": 1, "restart": 1, "pause": 2, "isolate": 2, "cut_link": 1, "fill_disk": 1,
-    "repair": 8, "change_setting": 8, "promote": 3,
+FAULTS = {
+    "crash": 2, "crash_raft": 1, "restart": 1, "pause": 1, "suspend": 1, "isolate": 1, "cut_link": 1, "fill_disk": 1,
+    "step_clock": 1, "boot_with_wrong_clock": 1,
+    "write_to_isolated_leader": 1, "depose_deciding_leader": 1, "lose_commit_notice": 1, "crash_after_commit": 1,
+    "outlive_lease": 1,
 }  # fmt: skip
+OTHER_ACTIONS = {"repair": 6, "change_setting": 5, "promote": 2}
 GAPS_S = {0.001: 20, 0.05: 20, 1.0: 30, 4.0: 29, 35.0: 1}  # weights; from within a commit to longer than a lease
+ELECTION_S = 15.0
+AIM_S = 60.0  # the longest wait for the moment of a fault
 HEALING_S = 180.0  # for the invariants to hold after the last repair
 
 logger = logging.getLogger(__name__)
 
 
-class FaultSchedule:
+class FaultSchedule(Schedule):
     """Three voters, and for every fourth seed a non-voter."""
 
     def __init__(self, cluster, seed):
-        self.cluster = cluster
+        super().__init__(cluster, seed, FAULTS, OTHER_ACTIONS)
         self.names = "abcd" if seed % 4 == 3 else "abc"
         self.acknowledged = set()  # values of SETTING, and digests of promoted nets
-        self._rng = random.Random(seed)
         self._values = count(1000)
         self._pending = {}  # the node of each open request, and what it writes
-        self._faulty = set()
-        self._transitions = defaultdict(set)  # by seq, from all nodes
 
     def start(self):
         self.cluster.settings += LEARNS
         self.cluster.scheduler.timer_slack_s = 0.05  # timers of different nodes then race, and cost less
-        self.cluster.on_node.append(lambda node: node.link.consensus.on_applied(self._record_command))
         self.cluster.start_voters()
         for name in self.names[3:]:
             self.cluster.start(name, "a")
             self.cluster.until(is_converged)
 
     def run(self):
+        """Returns a line about what has happened."""
         self.start()
         for _ in range(STEPS):
-            action = self._draw(ACTIONS)
-            name = self._choose_node(action)
-            if action == "repair" or self._is_awake(name):
-                logger.info("=== %s %s", action, name)
-                getattr(self, action)(name)
-            self.sleep(self._draw(GAPS_S))
+            self.step(GAPS_S)
         self.heal_and_check()
+        champions = len(self.local("a").state.learner(GAME).reigns)
+        return f"{len(self.acknowledged)} acknowledged writes, {champions} champions"
 
-    def sleep(self, seconds):
+    def start_node(self, name):
+        self.cluster.start(name)
+
+    def run_until(self, holds, limit_s):
         """Requests stay open meanwhile, so that the next fault may hit them."""
-        time.sleep(seconds)
+        has_held = self.cluster.scheduler.run(limit_s, holds)
         for connection in list(self._pending):
             if is_readable(connection.sock):
                 self._read_response(connection)
-
-    def _draw(self, weights):
-        return self._rng.choices(list(weights), weights.values())[0]
-
-    def _choose_node(self, action):
-        """The leader is chosen twice as often as another node."""
-        if action == "repair" and self._faulty:
-            return self._rng.choice(sorted(self._faulty))
-        leaders = [name for name in self.names if self._is_awake(name) and self.cluster.nodes[name].local.is_leader]
-        return self._rng.choice([*self.names, *leaders])
-
-    def _is_awake(self, name):
-        process = self.cluster.processes.get(name)
-        return process is not None and not process.is_frozen and not process.is_closed()
-
-    # ---- faults ----
-
-    def crash(self, name):
-        self._faulty.add(name)
-        self.cluster.kill(name)
+        return has_held
 
     def crash_raft(self, name):
-        if process := self.cluster.raft_process(name):
+        if self.has_started(name) and (process := self.cluster.raft_process(name)):
             process.kill()
 
-    def restart(self, name):
-        self.cluster.machines[name].is_disk_full = False  # a node refuses to start on a full disk
-        self.cluster.stop(name)
-        self.cluster.start(name)
+    # ---- faults that wait for their moment; each begins with a healthy cluster ----
 
-    def pause(self, name):
-        self._faulty.add(name)
-        self.cluster.freeze(name)
+    def write_to_isolated_leader(self, _name):
+        """The leader does not know yet that it is alone. Then its successor gets another write."""
+        leader = self._recover()
+        self.isolate(leader)
+        self.change_setting(leader)
+        self.change_setting(self._wait_for_successor(leader))
 
-    def isolate(self, name):
-        self._faulty.add(name)
-        self.cluster.partition(name, self.names.replace(name, ""))
+    def depose_deciding_leader(self, _name):
+        """The leader is cut off when it has a job to assign, and returns as soon as it has a successor."""
+        leader = self._recover()
+        self._send(leader, "/admin/selfplay", {"board_type": "hex8", "num_players": 2, "num_games": 2}, None)
+        self.run_until(lambda: any(job.status is JobStatus.QUEUED for job in self._active_jobs(leader)), AIM_S)
+        self.rng.choice((self.isolate, self.pause))(leader)
+        self._wait_for_successor(leader)
+        self.repair(leader)
 
-    def cut_link(self, name):
-        self._faulty.add(name)
-        self.cluster.partition(name, self._rng.choice(self.names.replace(name, "")))
+    def lose_commit_notice(self, _name):
+        """A follower's write is committed, but the leader dies before the follower has heard of it."""
+        leader = self._recover()
+        value = self.change_setting(self.rng.choice(self.others(leader)))
+        self.run_until(lambda: self._has_setting(leader, value), ELECTION_S)
+        self.crash(leader)
 
-    def fill_disk(self, name):
-        if "health" in self.cluster.request(name):  # it has started
-            self._faulty.add(name)
-            self.cluster.machines[name].is_disk_full = True
+    def crash_after_commit(self, _name):
+        """The leader and the only other voter with a write crash. One returns, and meets the voter without it."""
+        leader = self._recover()
+        outdated, follower = self.rng.sample([name for name in "abc" if name != leader], 2)
+        self.isolate(outdated)
+        value = self.change_setting(leader)
+        self.run_until(lambda: self._has_setting(leader, value), ELECTION_S)
+        self.sleep(0.001)
+        self.crash(follower)
+        self.crash(leader)
+        self.repair(outdated)
+        self.repair(self.rng.choice((leader, follower)))
+        self._wait_for_successor(None)
 
-    def repair(self, name):
-        self._faulty.discard(name)
-        self.cluster.heal(name)
-        self.cluster.unfreeze(name)
-        self.cluster.machines[name].is_disk_full = False
-        if name not in self.cluster.processes:
-            self.cluster.start(name)
+    def outlive_lease(self, _name):
+        """A follower finishes a job while it is cut off, and returns when the job has been assigned again."""
+        leader = self._recover()
+
+        def find_job():
+            running = (job for job in self._active_jobs(leader) if job.status is JobStatus.RUNNING)
+            return next((job for job in running if job.kind != "selfplay" and job.node != leader), None)
+
+        if self.run_until(find_job, AIM_S):
+            job = find_job()
+            self.isolate(job.node)
+            self.run_until(lambda: self.local(leader).state.jobs.get(job.id).fence != job.fence, AIM_S)
+            self.repair(job.node)
+
+    def _recover(self):
+        """Repair all nodes, and return the leader."""
+        for name in sorted(self.faulty):
+            self.repair(name)
+
+        def has_recovered():
+            return all(map(self.has_started, self.names)) and len(self.list_leaders()) == 1
+
+        if not self.run_until(has_recovered, HEALING_S):
+            self.cluster.raise_node_failures()
+            raise InvariantViolation("the cluster has no leader, although all nodes are repaired")
+        return self.list_leaders()[0]
+
+    def _wait_for_successor(self, leader):
+        """Returns any other node if none was elected."""
+        self.run_until(lambda: set(self.list_leaders()) - {leader}, ELECTION_S)
+        return next(name for name in (*self.list_leaders(), *self.names) if name != leader)
+
+    def _active_jobs(self, name):
+        return self.local(name).state.jobs.active.values()
+
+    def _has_setting(self, name, value):
+        return self.local(name).state.settings.values.get(SETTING) == value
 
     # ---- writes ----
 
     def change_setting(self, name):
         value = next(self._values)
         self._send(name, "/admin/config", {"set": {SETTING: value}}, value)
+        return value
 
     def promote(self, name):
-        local = self.cluster.nodes[name].local
+        local = self.local(name)
         net = self.cluster.jobs.register_net(local.folder, GAME, local.state.learner(GAME).champion)
         body = {"model_path": model_path_for_digest(net.sha256), "board_type": "hex8", "num_players": 2}
         self._send(name, "/admin/promote", {**body, "force": True, "reason": "scheduled"}, net.sha256)
@@ -170,24 +189,16 @@ class FaultSchedule:
         for name in self.names:
             self.repair(name)
         self.cluster.jobs.faults["selfplay"] = "hang"  # so that the count of games can catch up
-        deadline = time.monotonic() + limit_s
-        while True:
-            self.sleep(2.0)
-            self.cluster.raise_node_failures()
-            violations = list(self._find_violations()) or list(self._check_health())
-            if not violations or time.monotonic() > deadline:
-                break
-        for connection in self._pending:
-            connection.close()
-        assert not violations, "\n".join(violations)
-
-    def _record_command(self, before, after, result):
-        if after.seq > before.seq and not self.cluster.scheduler.current.is_killed:
-            self._transitions[after.seq].add((after.now, result.transitions))
+        try:
+            self.wait_for_invariants(lambda: list(self._find_violations()) or self._check_health(), limit_s, 2.0)
+        finally:
+            for connection in self._pending:
+                connection.close()
 
     def _find_violations(self):
-        yield from self._check_history()
-        nodes = [self.cluster.nodes[name].local for name in self.names]
+        nodes = list(map(self.local, self.names))
+        if len({StateMachine().dump(node.state) for node in nodes}) > 1:
+            yield "the states of the nodes differ"
         for node in nodes:
             yield from self._check_state(node)
             for condition in node.conditions.active:
@@ -203,17 +214,6 @@ class FaultSchedule:
         if not is_converged(statuses) or any(status["health"]["status"] != "ok" for status in statuses):
             yield f"the cluster has not recovered: {list(map(self.cluster.summarize_status, statuses))}"
 
-    def _check_history(self):
-        completed = set()
-        for seq, versions in self._transitions.items():
-            if len(versions) > 1:
-                yield f"nodes have applied different commands as number {seq}"
-            _, transitions = next(iter(versions))
-            for job in (change.job for change in transitions if change.what is TransitionKind.JOB_SUCCEEDED):
-                if job in completed:
-                    yield f"a job counts twice: {job}"
-                completed.add(job)
-
     def _check_state(self, node):
         learner = node.state.learner(GAME)
         stored = {revision.after.get(SETTING) for revision in node.state.settings.history}
@@ -222,52 +222,3 @@ class FaultSchedule:
             yield f"acknowledged writes are lost on {node.name}: {lost}"
         if learner.total_data.games != self.cluster.jobs.games_played:
             yield f"games are miscounted: {learner.total_data.games} of {self.cluster.jobs.games_played}"
-
-
-def run_seed(folder, seed):
-    """Returns a line about the run, which begins with "passed" or "FAILED"."""
-    shutil.rmtree(folder, ignore_errors=True)
-    folder.mkdir()
-    try:
-        with virtual_cluster(folder, seed=seed) as cluster:
-            began = time.monotonic()
-            schedule = FaultSchedule(cluster, seed)
-            schedule.run()
-            state = cluster.nodes["a"].local.state
-            figures = (
-                f"{time.monotonic() - began:.0f} virtual s, {state.seq} commands, "
-                f"{len(schedule.acknowledged)} acknowledged writes, {len(state.learner(GAME).reigns)} champions"
-            )
-    except Exception:  # noqa: BLE001 - the other seeds still run
-        return f"FAILED, see {folder}/cluster.log\n{traceback.format_exc(limit=-3)}"
-    shutil.rmtree(folder)
-    return f"passed: {figures}"
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
-    parser.add_argument("folder", type=Path)
-    parser.add_argument("--first", type=int, default=0)
-    parser.add_argument("--seeds", type=int, default=200)
-    options = parser.parse_args()
-    options.folder.mkdir(parents=True, exist_ok=True)
-    gc.freeze()
-    gc.set_threshold(20_000)
-    failed = []
-    for seed in range(options.first, options.first + options.seeds):
-        receipt = options.folder / f"{seed}.passed"
-        if receipt.exists():
-            continue
-        began = time.process_time()
-        outcome = run_seed(options.folder / str(seed), seed)
-        print(f"seed {seed} ({time.process_time() - began:.1f} CPU s) {outcome}", flush=True)
-        if outcome.startswith("passed"):
-            receipt.write_text(f"{outcome}\n")
-        else:
-            failed.append(seed)
-    print(f"{options.seeds - len(failed)} of {options.seeds} seeds have passed; failed: {failed}")
-    return bool(failed)
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -1,0 +1,267 @@
+"""NightInvariants: compares what the product does and says in a rented night with the fixture's truth.
+
+Each check yields its violations.
+"""
+
+from math import hypot, inf, sqrt
+
+from managers.essentials import essential_nets
+from managers.rental.deadlines import shutdown_margin_s
+from managers.rental.ledger import HOUR_S
+from managers.rental.limits import first_lifetime_s
+from managers.state import commands
+from ringrift_core.config.rental_section import PROOF_MACHINES
+from ringrift_core.evaluation.elo_conversion import elo_to_win_rate
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.ladder import EXPERT_ELOS
+from ringrift_core.registry.model_files import file_sha256
+from tests.support.virtual.night import DOLLARS_PER_HOUR, MACHINES_MAX, OWNER, TRAFFIC_PRICE
+
+CALM_S = 120.0  # the effects of a fault may last this long after its repair
+REACTION_S = 30.0  # for the leader to act on a withdrawal, and for a watchdog to end its machine
+AUDITED_GAMES = 300  # a liar with so many games must be found
+OVERCHARGE_S = 90.0  # for each machine: the ledger charges its start at the full price, and its end until it is proved
+TRAFFIC_ERROR = 0.2  # traffic is estimated on the high side until it is measured
+STANDARD_ERRORS = 5.0  # honest games practically never deviate this far
+CLEAR_GAIN_ELO = 300.0
+
+
+class NightInvariants:
+    def __init__(self, night, history, budget):
+        self.removed_by_hand = set()
+        self._night = night
+        self._cluster = night.cluster
+        self._jobs = night.cluster.jobs
+        self._budget = budget
+        self._now = night.cluster.scheduler.true_time
+        self._disturbances = []  # true times at which some fault was active
+        self._watched_at = self._now()
+        self._disturbed_s = 0.0
+        self._owner_seen_at = self._now()
+        self._withdrawn_at_assignment = {}  # by job and node
+        self._has_proof = False
+        self._restored_at = inf
+        history.checks += [self._check_decision, self._check_champion]
+
+    @property
+    def _owner(self):
+        return self._night.owner.local
+
+    @property
+    def _withdrawn(self):
+        return _list_withdrawn(self._owner.state)
+
+    # ---- at all times ----
+
+    def record_disturbance(self):
+        self._disturbances.append(self._now())
+
+    def watch(self, *, is_disturbed):
+        """Call this every second."""
+        now = self._now()
+        if is_disturbed:
+            self.record_disturbance()
+            self._disturbed_s += now - self._watched_at
+        self._watched_at = now
+
+        market = self._night.market
+        if market.dollars() > self._budget:
+            yield f"the bill of {market.dollars():.3f} dollars is over the budget of {self._budget}"
+        self._has_proof |= any(proof.has_passed for proof in self._night.ledger.proofs.values())
+        needs_proof = self._owner.settings.rental.follow_gains and not self._has_proof
+        machines_max = PROOF_MACHINES if needs_proof else MACHINES_MAX
+        if len(market.existing()) > machines_max:
+            yield f"{len(market.existing())} machines are rented, but only {machines_max} are allowed"
+        yield from self._check_unattended_machines(now)
+
+    def _check_unattended_machines(self, now):
+        process = self._cluster.processes.get(OWNER)
+        if (process is not None and not process.is_frozen) or self._night.market.habits.trouble:
+            self._owner_seen_at = now
+        settings = self._owner.settings.rental
+        lifetime_s = max(60 * settings.lost_minutes, first_lifetime_s(settings)) + shutdown_margin_s(settings)
+        for name in self._night.machines.running:
+            renewed_at = max(self._owner_seen_at, self._night.machines.containers[name].started_at)
+            if now > renewed_at + lifetime_s + REACTION_S:
+                yield f"the machine of {name} is still running {now - renewed_at:.0f} s after its renter was lost"
+
+    def _check_decision(self, before, command, after):
+        """Nothing that is decided after a withdrawal uses the guest or its results."""
+        body = command.body
+        withdrawn = _list_withdrawn(before)
+        if isinstance(body, commands.Assign):
+            self._withdrawn_at_assignment[body.job, body.node] = withdrawn
+            if body.node in withdrawn and after.now > before.withdrawals[body.node].at + REACTION_S:
+                yield f"a withdrawn guest was given a job: {body.job} on {body.node}"
+        if isinstance(body, commands.Enqueue) and body.task.kind == "rating":
+            for link in body.task.links:
+                rater = before.learner(body.task.game).ladder_ratings[link.sha256].node
+                if rater in withdrawn and after.now > before.withdrawals[rater].at + 1:
+                    yield f"a rating of {body.task.game} builds on one by the withdrawn guest {rater}"
+
+    def _check_champion(self, before, command, after):
+        """Whatever a guest invents, a game never gets a weaker champion."""
+        body = command.body
+        if not isinstance(body, commands.Promote | commands.RollBack):
+            return
+        if isinstance(body, commands.Promote) and body.evidence in self._jobs.forged_gauntlets:
+            yield f"a forged gauntlet has made a champion of {body.game}"
+        elos = self._jobs.strengths.elo
+        loss = elos.get(before.learner(body.game).champion, -inf) - elos[after.learner(body.game).champion]
+        if loss > 0:
+            yield f"{body.game} has got a champion that is {loss:.0f} Elo weaker: {body.kind}: {body.reason}"
+
+    # ---- after the last repair ----
+
+    def check_running_night(self):
+        if not self._cluster.is_serving(OWNER):
+            yield "the owner's node does not start"
+            return
+        for guest in self._night.machines.running:
+            if guest in self._withdrawn:
+                yield f"the machine of the withdrawn guest {guest} is still rented"
+            elif self._count_invented_games(guest) >= AUDITED_GAMES:
+                yield f"no audit has found that {guest} lies"
+            elif self._jobs.lies[guest]:
+                yield f"{guest} lies, but has played too few games for an audit"
+            elif self._cluster.is_serving(guest):
+                yield from self._check_no_withdrawn_shards(guest)
+        if self._now() < max(self._disturbances, default=-inf) + CALM_S:
+            yield "the last fault is too recent"
+
+    def list_unproven_liars(self):
+        liars = {guest for guest, lies in self._jobs.lies.items() if lies} - self._withdrawn
+        learners = self._owner.state.learners.values()
+        return sorted(guest for guest in liars if any(guest in learner.data for learner in learners))
+
+    def check_nothing_is_rented(self):
+        for machine in self._night.market.existing():
+            yield f"{machine.order.name} is still rented, and {machine.state}"
+        for name, rental in self._night.ledger.rentals.items():
+            yield f"{name} is still in the ledger, as {rental.phase}"
+
+    def check_morning(self):
+        summary = self._night.summary()
+        yield from self._check_cost(summary["cost"])
+        for game in summary["games"]:
+            yield from self._check_strength(game)
+        if self._restored_at == inf:
+            yield from self._check_counts()
+        yield from self._check_withdrawals()
+        yield from self._check_essential_nets()
+
+    def _check_cost(self, cost):
+        market = self._night.market
+        bill = market.dollars()
+        # A backup cannot know the machines that were ordered after it.
+        if cost["dollars"] < bill and all(machine.made_at < self._restored_at for machine in market.every.values()):
+            yield f"the summary reports {cost['dollars']:.4f} dollars, but the bill is {bill:.4f}"
+        traffic = sum(machine.traffic_dollars for machine in market.every.values())
+        unwatched_s = MACHINES_MAX * self._disturbed_s + OVERCHARGE_S * len(market.every)
+        never_started = len(market.every) - len(self._night.machines.containers)
+        setup = never_started * TRAFFIC_PRICE.setup_download_dollars
+        if cost["dollars"] > bill + setup + TRAFFIC_ERROR * traffic + DOLLARS_PER_HOUR * unwatched_s / HOUR_S:
+            yield f"the summary reports {cost['dollars']:.4f} dollars, but the bill is only {bill:.4f}"
+
+    def _check_strength(self, row):
+        game = row["game"]
+        learner = self._owner.state.learner(game)
+        gains = {reign.at: self._jobs.strengths.elo[reign.sha256] - EXPERT_ELOS[game] for reign in learner.reigns}
+        gain = gains[learner.current_reign.at]
+        if (row["change"] == "stronger" and gain <= 0) or (row["change"] in {"weaker", "behind"} and gain >= 0):
+            yield f"the summary calls {game} {row['change']}, but it has gained {gain:.0f} Elo"
+        if row["has_unrated_champion"]:
+            rated_gains = [gains[point["at"]] for point in row["curve"]]
+            gain = rated_gains[-1] if rated_gains else 0.0
+        if gain > CLEAR_GAIN_ELO and row["change"] != "stronger":
+            yield f"the summary says {row['change']} of {game}, which has gained {gain:.0f} Elo"
+
+        margins = [rating.margin for rating in learner.ladder_ratings.values()]
+        error_max = hypot(*margins[-3:]) * STANDARD_ERRORS / 2
+        if row["elo_change"] is not None and abs(row["elo_change"] - gain) > error_max:
+            yield f"the summary reports {row['elo_change']:.0f} Elo for {game}, but the truth is {gain:.0f}"
+        for point in row["curve"]:
+            share = elo_to_win_rate(gains[point["at"]], ConfigKey.parse(game).players)
+            error = max((point["high"] - point["low"]) / 4, sqrt(share * (1 - share) / 200))
+            if abs(point["share"] - share) > STANDARD_ERRORS * error:
+                yield f"the summary shows a win rate of {point['share']:.2f} in {game}, but the truth is {share:.2f}"
+
+    def _check_counts(self):
+        """A machine that is lost may take its last games with it. One that leaves in calm times loses none."""
+        state = self._owner.state
+        played = self._jobs.shards.games
+        for game, learner in state.learners.items():
+            for node in {*learner.data, *(node for node, played_game in played if played_game == game)}:
+                counted = learner.data[node].games if node in learner.data else 0
+                must_be_complete = node not in self._withdrawn and self._has_left_in_calm(node)
+                if counted > played[node, game] or (must_be_complete and counted < played[node, game]):
+                    yield f"games are miscounted: {counted} of {played[node, game]} by {node} in {game}"
+        for row in self._night.status()["games"]:
+            data = state.learner(row["game"]).data
+            honest = sum(count.games for node, count in data.items() if node not in self._withdrawn)
+            if row["games"] != honest:
+                yield f"the status shows {row['games']} games of {row['game']}, but {honest} are honest"
+
+    def _has_left_in_calm(self, node):
+        if node == OWNER:
+            return True
+        ended_at = self._night.machines.containers[node].ended_at
+        return not any(ended_at - CALM_S <= at <= ended_at for at in self._disturbances)
+
+    def _check_withdrawals(self):
+        for guest in self._withdrawn - self.removed_by_hand:
+            if not self._jobs.lies[guest]:
+                yield f"the honest guest {guest} was withdrawn: {self._owner.state.withdrawals[guest].reason}"
+        for job in self._jobs.started:
+            if guests := job.producers & self._withdrawn_at_assignment.get((job.name, job.node), set()):
+                yield f"{job.name} has trained on the games of {min(guests)}, which was withdrawn before"
+        yield from self._check_no_withdrawn_shards(OWNER)
+
+    def _check_no_withdrawn_shards(self, node):
+        producers = {shard.node for shard in self._jobs.shards.find_in(self._cluster.folder / node)}
+        for guest in producers & self._withdrawn:
+            yield f"{node} still has games of the withdrawn guest {guest}"
+
+    def _count_invented_games(self, guest):
+        shards = self._jobs.shards.by_stem.values()
+        return sum(shard.counts.games for shard in shards if shard.node == guest and shard.lies)
+
+    def _check_essential_nets(self):
+        owner = self._owner
+        for sha256, net in essential_nets(owner.state).items():
+            if file_sha256(owner.folder.net(sha256)) != sha256:
+                yield f"the owner lacks {net.role} of {net.game}"
+        for game, learner in owner.state.learners.items():
+            if file_sha256(owner.folder.models / f"canonical_{game}.pth") != learner.champion:
+                yield f"the champion of {game} is not installed"
+
+    # ---- a restore ----
+
+    def describe_owner(self):
+        """What a backup that is made now must bring back."""
+        self._restored_at = min(self._restored_at, self._now())
+        learners = self._owner.state.learners.values()
+        shards = self._jobs.shards.find_in(self._night.folder)
+        return {
+            "champions": {reign.sha256 for learner in learners for reign in learner.reigns},
+            "ratings": {(net, rating.elo) for learner in learners for net, rating in learner.ladder_ratings.items()},
+            "withdrawals": self._withdrawn,
+            "shards": {shard for shard in shards if shard.node not in self._withdrawn},
+            "games": sum(row["games"] for row in self._night.status()["games"]),
+            "dollars": self._night.ledger.spent_dollars,
+        }
+
+    def check_restore(self, expected):
+        """The restored node is already working, so it may have more."""
+        restored = self.describe_owner()
+        for part, value in expected.items():
+            if not restored[part] >= value:
+                yield f"the restored cluster has lost {part}"
+        if self._night.ledger.plan.budget_dollars > self._budget:
+            yield f"the restore has raised the budget to {self._night.ledger.plan.budget_dollars:.2f} dollars"
+        yield from self._check_no_withdrawn_shards(OWNER)
+        yield from self._check_essential_nets()
+
+
+def _list_withdrawn(state):
+    return {guest for guest, withdrawal in state.withdrawals.items() if withdrawal.reason}

@@ -1,0 +1,216 @@
+"""NightSchedule: faults during a rented night, and then the morning, when night_invariants.py must hold."""
+
+import logging
+import time
+from dataclasses import replace
+
+from managers.rental.limits import budget_runway_s
+from p2p.exchange.retention.shard_retention import GB
+from tests.clouds.market import CallFault
+from tests.sim.cluster.learning_curves import LearningCurve
+from tests.support.nodes.process_cluster import COMPUTES
+from tests.support.virtual.cluster import OUTSIDE
+from tests.support.virtual.fake_shards import Lie
+from tests.support.virtual.machines import FREE_BYTES
+from tests.support.virtual.night import OWNER, RentedNight
+from tests.support.virtual.rental import API_KEY
+from tests.virtual.schedules.night_invariants import NightInvariants
+from tests.virtual.schedules.schedule import Schedule, require_none
+
+FAULTS = {
+    "crash": 2, "restart": 1, "pause": 1, "suspend": 1, "isolate": 1, "cut_link": 1, "fill_disk": 1,
+    "run_out_of_space": 1, "step_clock": 1, "boot_with_wrong_clock": 1,
+    "lose_key": 1, "fail_provider_calls": 1, "lose_machine": 1, "lie": 3, "withdraw": 1,
+    "crash_after_order": 2, "lose_order_response": 1, "crash_near_the_end": 1, "restore": 0.3,
+}  # fmt: skip
+OTHER_ACTIONS = {"repair": 9}
+GAPS_S = {1.0: 20, 10.0: 35, 30.0: 35, 90.0: 8, 240.0: 2}  # weights; up to more than `rental.lost_minutes`
+FAULTS_S = 540.0
+AIM_S = 120.0  # the longest wait for the moment of a fault
+HEALING_S = 420.0  # for the invariants to hold after the last repair; audits take some minutes
+SMALL_BUDGET_DOLLARS = (0.25, 0.45)  # runs out within the night
+
+logger = logging.getLogger(__name__)
+
+
+def gain_except_with_four_players(net):
+    """Games with four players get a little worse, so that the summary must also say where nothing was gained."""
+    return -60.0 if net.game.endswith("4p") else 400 * net.millions**0.5
+
+
+class NightSchedule(Schedule):
+    def __init__(self, cluster, seed):
+        super().__init__(cluster, seed, FAULTS, OTHER_ACTIONS)
+        rng = self.rng
+        curve = LearningCurve(gain_except_with_four_players)
+        self.night = RentedNight(cluster, curve, seed, has_stop_times=rng.random() < 0.3)
+        self.budget = 50 if rng.random() < 0.5 else round(rng.uniform(*SMALL_BUDGET_DOLLARS), 2)
+        self.settings = (
+            rng.choice((COMPUTES, "node.disable_local_tasks=true")),
+            f"rental.follow_gains={rng.choice(('true', 'false'))}",
+            f"rental.lost_minutes={rng.choice((3, 30))}",
+        )
+        self.invariants = NightInvariants(self.night, self.history, self.budget)
+        self._environment = API_KEY
+        self._is_restored = False
+
+    @property
+    def names(self):
+        return [OWNER, *self.night.machines.running]
+
+    def run(self):
+        """Returns a line about what has happened."""
+        logger.info("=== --budget %s, %s, %s", self.budget, self.settings, sorted(self.actions))
+        self.start_node(OWNER)
+        self.cluster.wait(lambda: self.has_started(OWNER))
+        faults_end = time.monotonic() + FAULTS_S
+        while time.monotonic() < faults_end and not self._is_restored:
+            self.step(GAPS_S)
+        self.heal_and_check()
+        summary = self.night.summary()
+        machines = len(self.night.market.every)
+        return f"{machines} machines. {summary['strength']['text']} {summary['cost']['text']}"
+
+    def heal_and_check(self, limit_s=HEALING_S):
+        """The morning: repair everything, end the rental, read the summary, and restore a backup."""
+        logger.info("=== morning")
+        for name in self.names:
+            self.repair(name)
+        self.wait_for_invariants(self.invariants.check_running_night, limit_s, 10.0)
+
+        # The owner removes a liar whose machine was gone before an audit could find it.
+        for guest in self.invariants.list_unproven_liars():
+            self._withdraw_by_hand(guest)
+        self.night.request("POST", "/admin/budget", {"max_nodes": 0})
+        self.wait_for_invariants(self.invariants.check_nothing_is_rented, limit_s, 10.0)
+        self.cluster.jobs.faults |= dict.fromkeys(("selfplay", "training"), "hang")
+        self.wait_for_invariants(self.invariants.check_morning, limit_s, 10.0)
+        self._back_up_and_restore()
+
+    def start_node(self, name):
+        if name == OWNER:
+            self.night.rent(self.budget, *self.settings, environment=self._environment)
+        else:
+            self.night.machines.restart_node(name)
+
+    def run_until(self, holds, limit_s):
+        deadline = time.monotonic() + limit_s
+        has_held = False
+        while not has_held and time.monotonic() < deadline:
+            has_held = self.night.sleep(min(1.0, deadline - time.monotonic()), holds)
+            self.faulty &= {*self.names}
+            require_none(self.invariants.watch(is_disturbed=bool(self.faulty)))
+        return has_held
+
+    def _recover_owner(self):
+        self.repair(OWNER)
+        self.run_until(lambda: self.has_started(OWNER), AIM_S)
+
+    # ---- faults of nodes ----
+
+    def isolate(self, name):
+        super().isolate(name)
+        if self.rng.random() < 0.5:
+            self.cluster.partition([name], [OUTSIDE])
+
+    def boot_with_wrong_clock(self, name):
+        """The owner is the only voter, so no other clock can keep it from moving the state's time."""
+        if name != OWNER:
+            super().boot_with_wrong_clock(name)
+
+    def run_out_of_space(self, name):
+        """The disk still works, but retention deletes what it can."""
+        self.cluster.machines[name].free_bytes = int((self.local(name).settings.node.disk_floor_gb + 1) * GB)
+
+    def repair(self, name):
+        if name == OWNER:
+            self.night.machines.is_key_revoked = False
+            self.night.market.habits = replace(self.night.market.habits, trouble=0.0)
+            if self._environment != API_KEY and name in self.cluster.processes:
+                self.cluster.kill(name)
+            self._environment = API_KEY
+        self.cluster.machines[name].free_bytes = FREE_BYTES
+        super().repair(name)
+
+    # ---- faults of the provider ----
+
+    def lose_key(self, _name):
+        self.faulty.add(OWNER)
+        if self.rng.random() < 0.5 or not self.is_awake(OWNER):
+            self.night.machines.is_key_revoked = True
+        else:
+            self._environment = {}
+            self.restart(OWNER)
+
+    def fail_provider_calls(self, _name):
+        self.faulty.add(OWNER)
+        self.night.market.habits = replace(self.night.market.habits, trouble=self.rng.choice((0.3, 1.0)))
+
+    def lose_machine(self, _name):
+        if machines := self.night.market.computing():
+            self.invariants.record_disturbance()
+            self.night.market.lose(self.rng.choice(machines).machine_id)
+
+    def lose_order_response(self, _name):
+        self.night.market.script("rent", self.rng.choice((CallFault.LOST, CallFault.HALF_MADE)))
+        self._wait_for_order()
+
+    def crash_after_order(self, _name):
+        """The provider has made the machine, and its response is on the way."""
+        if self._wait_for_order():
+            self.crash(OWNER)
+
+    def crash_near_the_end(self, _name):
+        """The owner stays away until the machines have ended themselves."""
+        if self.budget > max(SMALL_BUDGET_DOLLARS):
+            return
+        self.repair(OWNER)
+        if self.run_until(lambda: self.has_started(OWNER) and budget_runway_s(self.night.ledger) < 240, FAULTS_S):
+            self.crash(OWNER)
+            self.run_until(lambda: not self.night.machines.running, FAULTS_S)
+
+    def _wait_for_order(self):
+        """A guest loses its machine first, so that the renter replaces it."""
+        self.repair(OWNER)
+        self.lose_machine(None)
+        ordered = len(self.night.market.every)
+        return self.run_until(lambda: len(self.night.market.every) > ordered, AIM_S)
+
+    # ---- faults of guests ----
+
+    def lie(self, _name):
+        """One guest per night, since two together may get a good net rolled back."""
+        guests = self.night.machines.running
+        if guests and not any(self.cluster.jobs.lies.values()):
+            guest = self.rng.choice(guests)
+            lies = {self.rng.choice((Lie.MOVES, Lie.RULES)), self.rng.choice((Lie.WINS, Lie.LOSSES))}
+            logger.info("=== %s invents %s", guest, sorted(lies))
+            self.cluster.jobs.lies[guest] |= lies
+
+    def withdraw(self, _name):
+        self._recover_owner()
+        if guests := [name for name in self.night.machines.running if name in self.local(OWNER).state.members]:
+            self._withdraw_by_hand(self.rng.choice(guests))
+
+    def _withdraw_by_hand(self, guest):
+        self.invariants.removed_by_hand.add(guest)
+        self.night.command("nodes", "remove", guest, "--with-results")
+
+    # ---- the loss of the owner's disk ----
+
+    def restore(self, _name):
+        """This ends the faults, because a restored cluster rents nothing until it gets a new budget."""
+        self._recover_owner()
+        self.sleep(20)
+        self._is_restored = True
+        self._back_up_and_restore()
+
+    def _back_up_and_restore(self):
+        backup = self.cluster.folder / "backup"
+        self.night.command("backup", backup)
+        expected = self.invariants.describe_owner()
+        self.cluster.destroy(OWNER)
+        self.night.command("restore", backup)
+        self.start_node(OWNER)
+        self.run_until(lambda: self.has_started(OWNER), AIM_S)
+        self.wait_for_invariants(lambda: self.invariants.check_restore(expected), AIM_S, 5.0)
