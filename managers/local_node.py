@@ -5,7 +5,7 @@ It is built first, and starts nothing. The file exchange, the pipeline and the s
 
 import logging
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 import numpy as np
@@ -71,6 +71,7 @@ class NodeSession:
     own: OwnMemberFields
     clock: Clock
     router: EventRouter
+    check_clock: Callable[[], Awaitable[None]] | None = None  # raises StorageError if the clock must not date commands
 
 
 class LocalNode:
@@ -95,6 +96,7 @@ class LocalNode:
         self.launcher = launcher
         self.own_record = run.own
         self.clock = run.clock
+        self.check_clock = run.check_clock
         self.router = run.router
         self._breaker = breaker
         self._proposers: dict[str, Proposer] = {}
@@ -145,14 +147,13 @@ class LocalNode:
 
     def proposer(self, name: str) -> Proposer:
         """Return the shared proposer with this client name. Attempts of jobs get a new one, which is not kept."""
-        proposer = self._proposers.get(name) or Proposer(self.consensus, self._proposer_client_name(name), self.clock)
+        proposer = self._proposers.get(name) or self._create_proposer(name, None)
         return proposer if name.startswith("jobs/") else self._proposers.setdefault(name, proposer)
 
     def leader_proposer(self, name: str) -> Proposer:
         """A proposer for a leader's decisions: the state refuses its commands once their epoch has ended."""
         if name not in self._proposers:
-            client = self._proposer_client_name(name)
-            self._proposers[name] = Proposer(self.consensus, client, self.clock, self.leadership)
+            self._proposers[name] = self._create_proposer(name, self.leadership)
         return self._proposers[name]
 
     async def write(self, body: CommandPayload) -> CommandResult:
@@ -177,8 +178,9 @@ class LocalNode:
         if step_s:
             logger.warning("this machine was suspended or its clock was corrected: skipping ahead %.0f s", step_s)
 
-    def _proposer_client_name(self, name: str) -> str:
-        return f"{self.name}/{self.session}/{name}"
+    def _create_proposer(self, name: str, leadership: Leadership | None) -> Proposer:
+        client = f"{self.name}/{self.session}/{name}"
+        return Proposer(self.consensus, client, self.clock, leadership, check_clock=self.check_clock)
 
     # ---- services ----
 

@@ -46,6 +46,7 @@ from managers.promotion.manual_promotion import ManualPromotion
 from managers.promotion.manual_rollback import ManualRollback
 from managers.promotion.net_importer import NetImporter
 from managers.promotion.warm_start import WarmStarter
+from managers.runtime.clock import machine_lag_s
 from managers.runtime.condition import Condition
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
@@ -458,7 +459,8 @@ class Pipeline:
 
     async def _count_new_games(self) -> None:
         if self._is_due("unfinished files", CLEAN_S):
-            count = await asyncio.to_thread(self.files.game_counter.delete_abandoned_files, self.node.clock())
+            machine_time = self.node.clock() - machine_lag_s(self.node.clock)
+            count = await asyncio.to_thread(self.files.game_counter.delete_abandoned_files, machine_time)
             if count:
                 logger.info("removed %d unfinished files left by killed processes", count)
 

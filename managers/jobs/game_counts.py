@@ -7,6 +7,7 @@ that produced them. Fetched shards never count here, except those of guests: a n
 behalf of the guest (p2p/exchange/audits/verifying_fetcher.py). Audited guests count for themselves.
 """
 
+import math
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -14,6 +15,7 @@ from contextlib import suppress
 from managers.deciders.decision import Decision, wait_condition
 from managers.files.shard_table import ShardTable
 from managers.machine.node_folder import NodeFolder
+from managers.runtime.clock import AGREEMENT_S
 from managers.runtime.condition import ConditionType
 from managers.runtime.duties import DutySpec
 from managers.state.cluster_state import ClusterState
@@ -55,12 +57,18 @@ class GameCountReporter:
     """Reports what the table of shards has counted; its methods block on the disk, so call them in a thread."""
 
     def __init__(
-        self, node: str, folder: NodeFolder, shards: ShardTable, may_count: Callable[[str], bool] = lambda _: False
+        self,
+        node: str,
+        folder: NodeFolder,
+        shards: ShardTable,
+        may_count: Callable[[str], bool] = lambda _: False,
+        clock: Callable[[], float] = lambda: math.inf,
     ) -> None:
         """Create a reporter. `may_count` returns whether a guest counts its own games."""
         self._node = node
         self._folder = folder
         self._may_count = may_count
+        self._clock = clock
         self.shards = shards
         self._next_at = 0.0  # when this node may report again, in monotonic seconds
         self._unindexed: dict[str, SelfplayCount] = {}  # by game: counted earlier, but no longer in the shard index
@@ -134,6 +142,7 @@ class GameCountReporter:
         total = shard_counts.total
         pending = shard_counts.pending
         newest_at = 0.0 if total.newest_at is None else total.newest_at.timestamp()
+        newest_at = min(newest_at, self._clock() + AGREEMENT_S)  # shards are dated by a machine that may be ahead
         indexed = SelfplayCount(
             games=total.games, rows=total.samples, evaluations=total.evaluations, newest_at=newest_at
         )

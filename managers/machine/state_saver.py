@@ -87,7 +87,7 @@ class LocalStateSaver:
             self._epoch = leadership.seq
 
         resources = self._machine.resources
-        if resources is not None and now - self._sampled_at >= SAMPLE_S:
+        if resources is not None and abs(now - self._sampled_at) >= SAMPLE_S:
             await self._state_manager.add_sample(ResourceSample.of(resources, now))
             self._sampled_at = now
             if self._sample_count % TREND_SAMPLES == 0:

@@ -1,8 +1,9 @@
-"""The node's clock: unix seconds that never decrease, and that a change of the machine's clock alone does not move.
+"""The node's clock: unix seconds that a change of the machine's clock alone does not move.
 
 It is set at startup and then follows the time since boot, which includes sleep. Some pauses are missing from that
 time, as when the host of a virtual machine sleeps. The machine's clock then jumps ahead, just as a wrong clock would.
 So the node's clock catches up only when a peer confirms the new time. Until then, `machine_ahead_s` shows the gap.
+It goes back only if the voters have never accepted its time (p2p/node/clock_check.py).
 """
 
 import sys
@@ -21,7 +22,7 @@ def seconds_since_boot() -> float:
 
 
 class SteadyClock:
-    """A clock that never goes back. Calling it returns the time."""
+    """A clock that follows the time since boot. Calling it returns the time."""
 
     def __init__(
         self,
@@ -33,11 +34,11 @@ class SteadyClock:
         """Start at the machine's time, or at `at_least`, the latest time in the replicated state, if that is later."""
         self._wall = wall
         self._monotonic = monotonic
-        self._offset = max(at_least, wall()) - monotonic()
+        self.offset_s = max(at_least, wall()) - monotonic()  # changes only when the clock steps
 
     def __call__(self) -> float:
         """Return the time in unix seconds."""
-        return self._monotonic() + self._offset
+        return self._monotonic() + self.offset_s
 
     @property
     def machine_ahead_s(self) -> float:
@@ -50,5 +51,19 @@ class SteadyClock:
         step_s = min(wall, peer_time) - self()
         if step_s < STEP_MIN_S or abs(wall - peer_time) > AGREEMENT_S:
             return 0.0
-        self._offset += step_s
+        self.offset_s += step_s
         return step_s
+
+    def reset(self, at_least: float) -> float:
+        """Set the clock as at startup, even if it goes back. Return the step in seconds."""
+        step_s = max(at_least, self._wall()) - self()
+        self.offset_s += step_s
+        return step_s
+
+
+def machine_lag_s(clock: Callable[[], float]) -> float:
+    """Return how far the machine's clock is behind a node's, as after the correction of a clock that was ahead.
+
+    Subtract it from a node's time to compare that with the date of a file, or to send it outside the cluster.
+    """
+    return max(0.0, -clock.machine_ahead_s) if isinstance(clock, SteadyClock) else 0.0

@@ -246,7 +246,7 @@ class ConditionRegistry:
 
         def with_start_time(condition: Condition) -> Condition:
             since = previous.get(condition.key, condition).since
-            return condition.model_copy(update={"since": now if since is None else since})
+            return condition.model_copy(update={"since": now if since is None else min(since, now)})
 
         polled = dedupe_conditions(condition for source in self._sources for condition in source())
         self._observed = tuple(map(with_start_time, polled))

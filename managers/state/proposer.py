@@ -6,7 +6,7 @@ new timestamp, because voters refuse a command that is more than a minute old.
 
 import asyncio
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import CommandEnvelope, CommandPayload
@@ -21,7 +21,7 @@ PAUSE_FIRST_S = 0.5  # pause before the first retry; it doubles with each furthe
 PAUSE_MAX_S = 15.0
 
 logger = logging.getLogger(__name__)
-Clock = Callable[[], float]  # unix seconds that never decrease
+Clock = Callable[[], float]  # unix seconds by the node's clock
 
 
 class Proposer:
@@ -33,12 +33,18 @@ class Proposer:
         client: str,
         clock: Clock,
         leadership: Leadership | None = None,
+        *,
+        check_clock: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
-        """With `leadership`, the state refuses a command once the epoch in which it was made has ended."""
+        """With `leadership`, the state refuses a command once the epoch in which it was made has ended.
+
+        `check_clock` is awaited before a command is dated, and raises StorageError if the clock must not be used.
+        """
         self._consensus = consensus
         self._client = client
         self._clock = clock
         self._leadership = leadership
+        self._check_clock = check_clock
         self._sequence = 0
         self._lock = asyncio.Lock()
 
@@ -67,7 +73,6 @@ class Proposer:
                         )
                 await asyncio.sleep(pause_s)
                 pause_s = backoff_s(pause_s, 1, PAUSE_MAX_S)
-                command = command.model_copy(update={"at": self._clock()})
 
     async def propose_once(self, payload: CommandPayload) -> CommandResult:
         """Propose a command without retries. Raise StorageError if it cannot be written."""
@@ -95,13 +100,15 @@ class Proposer:
             raise StorageError(f"{kind} cannot be written: {error_text(error)}") from error
 
     async def _send(self, command: CommandEnvelope) -> CommandResult:
-        return await self._consensus.propose(encode_command(command, self._consensus.state), PROPOSE_S)
+        if self._check_clock is not None:
+            await self._check_clock()
+        dated = command.model_copy(update={"at": self._clock()})
+        return await self._consensus.propose(encode_command(dated, self._consensus.state), PROPOSE_S)
 
     def _build_command(self, payload: CommandPayload) -> CommandEnvelope:
+        """Number a command; `_send` dates it."""
         self._sequence += 1
-        return CommandEnvelope(
-            client=self._client, sequence=self._sequence, at=self._clock(), epoch=self.epoch, body=payload
-        )
+        return CommandEnvelope(client=self._client, sequence=self._sequence, at=0.0, epoch=self.epoch, body=payload)
 
 
 def error_text(error: Exception) -> str:

@@ -205,8 +205,9 @@ def authorize_command(
     if refusal is not None:
         return refusal
 
+    # The cluster's time may be ahead for good. A sender that has the right time is not refused for that.
     skew_s = command.at - clock
-    if abs(skew_s) > CLOCK_SKEW_MAX_S:
+    if skew_s > CLOCK_SKEW_MAX_S or command.at < min(clock, wall) - CLOCK_SKEW_MAX_S:
         text = f"the clock on {node} is off by {skew_s:+.0f} s; correct that clock or the voters' clocks"
         return Refusal("clock_off", 409, text, {"server_time": wall})
     return None

@@ -27,6 +27,7 @@ HEADER_CHARS_MAX = 1024
 DOMAIN = b"ringrift-envelope/1"  # signed too, so that no signature made for another purpose is valid here
 SKEW_S = 60.0  # largest accepted difference between the clocks of two nodes
 NONCE_TTL_S = 2 * SKEW_S  # how long a nonce is remembered
+RESUME_S = 1.0  # while the clock is behind the forgotten nonces, callers are told a time this long after them
 NONCE_BYTES = 12
 NONCES_PER_SENDER_MAX = 4096  # allows 34 calls per second over NONCE_TTL_S
 SENDERS_MAX = 2048
@@ -161,6 +162,7 @@ class RequestVerifier:
 
     Envelopes dated before `since`, the start of this process, are refused: nonces are not kept over a restart. After an
     expired nonce is dropped, envelopes dated up to its time are refused too, so no jump of the clock allows a replay.
+    If the clock is set back behind that time, callers are told to date their calls just after it.
     """
 
     def __init__(
@@ -169,9 +171,11 @@ class RequestVerifier:
         node_id: str,
         keys: MemberKeyLookup,
         *,
-        since: float,
+        since: float | Callable[[], float],
         limits: "NonceCacheLimits | None" = None,
+        on_accept: Callable[[float], None] = lambda _timestamp: None,
     ) -> None:
+        self._on_accept = on_accept
         self._cluster_id = cluster_id
         self._node_id = node_id
         self._keys = keys
@@ -207,7 +211,10 @@ class RequestVerifier:
 
         nonces = self._nonces[classify_request_lane(call.target)]
         refusal = self._check_recipient(envelope, epoch) or nonces.record_nonce(envelope, now)
-        return refusal or VerifiedSender(envelope.sender, sender.principal, sender.is_guest)
+        if refusal is not None:
+            return refusal
+        self._on_accept(float(envelope.timestamp))
+        return VerifiedSender(envelope.sender, sender.principal, sender.is_guest)
 
     def _check_recipient(self, envelope: SignatureEnvelope, epoch: int) -> Refusal | None:
         if envelope.cluster != self._cluster_id:
@@ -246,8 +253,9 @@ class _SenderNonces:
 class _ReplayCache:
     """The nonces of accepted calls. None is dropped before it expires: a call that does not fit is refused."""
 
-    def __init__(self, since: float, limits: NonceCacheLimits) -> None:
-        self._since = since
+    def __init__(self, since: float | Callable[[], float], limits: NonceCacheLimits) -> None:
+        self._get_since = since if callable(since) else lambda: since
+        self._evicted_until = 0.0  # the newest timestamp of the senders that were dropped
         self._limits = limits
         self._shared = 0  # nonces that senders have beyond their reserved ones
         self._swept_at = 0.0
@@ -261,10 +269,12 @@ class _ReplayCache:
             self._drop_expired(sender_nonces, now)
 
         # A call from the time whose nonces are forgotten could be a replay.
-        forgotten_until = max(self._since, 0.0 if sender_nonces is None else sender_nonces.dropped_until)
-        if abs(timestamp - now) > SKEW_S or timestamp <= forgotten_until:
+        dropped_until = 0.0 if sender_nonces is None else sender_nonces.dropped_until
+        forgotten_until = max(self._get_since(), self._evicted_until, dropped_until)
+        server_time = now if now > forgotten_until else forgotten_until + RESUME_S
+        if abs(timestamp - server_time) > SKEW_S or timestamp <= forgotten_until:
             text = "the clocks are too far apart, or the call is too old"
-            return Refusal("clock_off", 401, text, {"server_time": now})
+            return Refusal("clock_off", 401, text, {"server_time": server_time})
 
         if sender_nonces is None:
             sender_nonces = self._add_sender(envelope.sender, now)
@@ -287,7 +297,7 @@ class _ReplayCache:
             idle_sender = next(self._find_idle_senders(now), None)
             if idle_sender is None:
                 return None
-            self._since = max(self._since, self._senders.pop(idle_sender).dropped_until)
+            self._evicted_until = max(self._evicted_until, self._senders.pop(idle_sender).dropped_until)
         sender_nonces = _SenderNonces()
         self._senders[sender] = sender_nonces
         return sender_nonces

@@ -44,7 +44,9 @@ class PeerFileExchange(FileExchangeContext):
         self, node: LocalNode, calls: SignedClient, admit: AdmitNet, monotonic: Callable[[], float] = time.monotonic
     ) -> None:
         super().__init__(node, calls, admit, monotonic)
-        self.game_counter = GameCountReporter(node.name, node.folder, self.table, self.policy.may_report_game_count)
+        self.game_counter = GameCountReporter(
+            node.name, node.folder, self.table, self.policy.may_report_game_count, node.clock
+        )
         self.reader = ShardReaderProcess()
 
         self._source = VerifyingShardFetcher(self, self.reader)

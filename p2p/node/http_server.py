@@ -185,7 +185,10 @@ class NodeHttpServer:
         local = self._local
         cluster_id = self._local.state.cluster_id
         keys = MemberKeys(lambda: local.state, local.name)
-        verifier = RequestVerifier(cluster_id, local.name, keys, since=wall_clock()) if cluster_id else None
+        floor = self.node.replay_floor
+        verifier = None
+        if cluster_id:
+            verifier = RequestVerifier(cluster_id, local.name, keys, since=floor, on_accept=floor.record_accepted)
         fence = OutdatedNodeFence(lambda: local.state.schema_version, self.node.upgrade.record_node_schema)
         return self._access.build_auth_context(
             wall_clock,

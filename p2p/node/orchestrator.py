@@ -13,6 +13,7 @@ import ssl
 import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
 from functools import partial
 
 from managers.deciders.audit.trust import is_trusted_net
@@ -30,6 +31,7 @@ from managers.runtime.condition import Condition
 from managers.runtime.every import every
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.service import Beat, Service
+from managers.state.cluster_state import ClusterState
 from managers.state.ports import Launcher
 from managers.state.proposer import Clock, Proposer
 from managers.state.records.members import EXTERNAL_SYNC_LEADER, next_session
@@ -59,11 +61,13 @@ from p2p.membership.voters.divergence import DivergenceChecker
 from p2p.membership.voters.monitor import VoterMonitor
 from p2p.membership.voters.state_risks import find_state_risks
 from p2p.node import data_folder
+from p2p.node.clock_check import ClockCheck
 from p2p.node.cluster_link import ClusterLink, wall_clock
 from p2p.node.joining import ID_BYTES, JoinCluster, build_own_member_record, connect_to_cluster
 from p2p.node.member_lifecycle import MemberLifecycle
 from p2p.node.monitoring.path_mtu import PathMtuMonitor
 from p2p.node.monitoring.self_reporter import SelfReporter
+from p2p.node.replay_floor import ReplayFloor
 from p2p.node.settings_conflicts import SettingsConflictMonitor
 from p2p.node.settings_sync import SettingsSync
 from p2p.node.voter_health import VoterHealthMonitor
@@ -192,6 +196,7 @@ async def run_node_components(
         await basics.store.save_state({NAME_FACT: name})
         node = Node(link, live_settings, NodeSession(own_record, clock, router), launcher, duty, paths)
         node.local.machine.pause.load(await basics.store.load_state())
+        await node.replay_floor.restore()
         async with node.pipeline:
             yield node
 
@@ -215,6 +220,12 @@ class Node:
         calls = link.calls
         settings = basics.settings
         name = settings.node.node_id
+
+        # its clock
+        assert isinstance(run.clock, SteadyClock)
+        self._clock_check = ClockCheck(run.clock, link)
+        run = replace(run, check_clock=self._clock_check.require_safe_clock)
+        self.replay_floor = ReplayFloor(basics.store)
 
         # this node, and what it knows of the others
         self.gossip = link.create_gossip(run.own.session)
@@ -276,8 +287,8 @@ class Node:
 
         pipeline.start_hooks.append(self.settings_sync.push_local_settings)
         link.add_voter_status_listener(pipeline.wake_controllers)  # the winner of an election claims leadership
-        consensus.on_applied(lambda _before, after, _result: local.observe_peer_time(after.now))
-        consensus.on_snapshot(lambda _version, _before, after: local.observe_peer_time(after.now))
+        consensus.on_applied(lambda before, after, _result: self._observe_state_time(before, after))
+        consensus.on_snapshot(lambda _version, before, after: self._observe_state_time(before, after))
         consensus.on_applied(lambda before, after, _result: exchange.models.wake_on_new_champion(before, after))
         exchange.models.wake_installer = pipeline.wake_controllers
 
@@ -289,6 +300,10 @@ class Node:
             exchange.new_shards.queue_reported_shard,
         ]
         self.local.jobs.host.gauntlets.leader_lacks_schema = self.upgrade.leader_lacks_schema
+
+    def _observe_state_time(self, before: ClusterState, after: ClusterState) -> None:
+        self.local.observe_peer_time(after.now)
+        self._clock_check.observe_state(before, after)
 
     @property
     def services(self) -> tuple[Service, ...]:
@@ -314,7 +329,7 @@ class Node:
         )
 
     def _network_conditions(self) -> Iterator[Condition]:
-        for part in (self.peer_watch, self.addresses, self.gossip, self._voter_health):
+        for part in (self.peer_watch, self.addresses, self.gossip, self._voter_health, self._clock_check):
             yield from part.health_conditions
         if self._paths is not None:
             yield from self._paths.conditions(self.local.name)
@@ -323,7 +338,7 @@ class Node:
         async def poll() -> None:
             local = self.local
             self.voters.update_disconnected()
-            self._voter_health.update_leader_eligibility()
+            self._voter_health.update_leader_eligibility(has_wrong_clock=self._clock_check.is_contradicted)
             risks = find_state_risks(local.state, local.name, self.voters.copy_holders, self._peers)
             local.status.state_risks = tuple(risks)
             await self._reconciler.reconcile()
@@ -331,7 +346,7 @@ class Node:
         await every(VOTING_S, poll, timeout_s=VOTING_TIMEOUT_S, beat=beat)
 
     async def _save_contacts_loop(self, beat: Beat) -> None:
-        """Save the state schema and the contacts for the next start: the voters, or the leader if there are none."""
+        """Save what the next start needs: the contacts (the voters, or else the leader), schema and replay floor."""
 
         async def save() -> None:
             contacts = tuple(
@@ -346,6 +361,7 @@ class Node:
             if (schema := self.local.state.schema_version) != self._stored_schema:
                 await self.link.basics.store.save_state({SCHEMA_FACT: schema})
                 self._stored_schema = schema
+            await self.replay_floor.save()
 
         async def poll() -> None:
             with suppress(StorageError):  # LocalStateSaver reports a disk that fails; the next poll tries again
@@ -355,6 +371,7 @@ class Node:
 
     async def _check_reachability_loop(self, beat: Beat) -> None:
         async def poll() -> None:
+            await self._clock_check.compare_with_voters()
             await self.link.finder.locate_voters(self.voters.unresponsive_voters)
             await self.addresses.check_own_reachability()
             await self._voter_health.update_node_problems()

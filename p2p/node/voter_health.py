@@ -53,7 +53,7 @@ class VoterHealthMonitor:
         self._is_outvoted = False  # whether most nodes agree on a time that differs from this leader's
         self._polls = 0
 
-    def update_leader_eligibility(self) -> None:
+    def update_leader_eligibility(self, *, has_wrong_clock: bool = False) -> None:
         """Tell Raft whether this node may lead, and publish which voters had their state replaced.
 
         A node that has given up the leadership may not lead again until the next leader accepts its heartbeat.
@@ -72,7 +72,9 @@ class VoterHealthMonitor:
 
         if not isinstance(engine, RaftConsensus):
             return
-        if is_leader:
+        if has_wrong_clock:
+            engine.may_lead = False
+        elif is_leader:
             engine.may_lead = self._is_reached_by_majority({*engine.connected_peers}) and not self._is_outvoted
         else:
             engine.may_lead = engine.may_lead or self._heartbeat.answer is not None

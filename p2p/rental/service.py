@@ -35,6 +35,7 @@ from managers.rental.traffic_costs import READING_S
 from managers.rental.view_builder import RenterObservations
 from managers.report.diagnostics.unwatched_machines import find_unwatched_machines
 from managers.report.summary.costs import record_game_usage
+from managers.runtime.clock import seconds_since_boot
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.duties import DutySpec
 from managers.runtime.every import every
@@ -99,7 +100,7 @@ class RentalService:
         self._stack = AsyncExitStack()
         self._providers: dict[str, Provider] = {}
         self._saved_ledger = Ledger(cluster=node.state.cluster_id[:8] or "0" * 8, node=node.name)
-        self._started_at = node.clock()
+        self._started_since_boot_s = seconds_since_boot()
         self._read_error = ""  # why the stored ledger was discarded
         self._plan_conflicts: list[str] = []  # fields of the plan in the settings that did not take effect
         self._wakes = set[asyncio.Event]()  # setting these makes the services run at once
@@ -331,7 +332,8 @@ class RentalService:
     def conditions(self) -> Iterable[Condition]:
         """What is wrong with renting. Only machines without a renter are reported by nodes that do not rent."""
         now = self._node.clock()
-        if not self._may_have_renter or now - self._started_at >= STARTUP_S:
+        uptime_s = seconds_since_boot() - self._started_since_boot_s
+        if not self._may_have_renter or uptime_s >= STARTUP_S:
             yield from find_unwatched_machines(self.ledger, now, has_no_renter=not self._may_have_renter)
         if self.renter is None:
             return

@@ -125,7 +125,7 @@ class IncidentTracker:
 
     def _advance_time(self, now: float, observer: TrackerContext) -> None:
         """Advance the clock, and discard the observations that a sleep or a change of role has made invalid."""
-        has_slept = now - self._now > SUSPENDED_S
+        has_slept = abs(now - self._now) > SUSPENDED_S  # or the clock was corrected
         if has_slept:
             self._awake_since = now
             self._quiet_until = now + RESTART_S

@@ -66,10 +66,11 @@ class OutageDetector:
 
     def update(self, now: float, view: MemberReachability) -> list[Condition]:
         """Record who is reachable, and return the conditions that hold now."""
-        # After a start or a sleep, nothing is known about the others.
-        if now - self._updated_at > SUSPENDED_S:
+        # After a start, a sleep or a correction of the clock, nothing is known about the others.
+        if abs(now - self._updated_at) > SUSPENDED_S:
             self._contacts_valid_at = now if self._updated_at == -math.inf else now + STARTUP_S
             self._awake_since = now
+            self._restarting_at = min(self._restarting_at, now)
             self._lost_at = {}
             self._contacted = set()
         self._updated_at = now

@@ -97,6 +97,8 @@ def watch_and_propose_handlers(
 
         command = _decode_proposed_command(content, consensus.state)
         node.local.observe_peer_time(command.at)
+        if node.local.check_clock is not None:
+            await node.local.check_clock()
         sender = request[SENDER]
         refusal = authorize_command(
             command, sender, consensus.state, clock=node.clock(), wall=wall(), may_count=may_count(sender)

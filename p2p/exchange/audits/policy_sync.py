@@ -108,7 +108,7 @@ class AuditPolicySync:
             return
         self._probe_at = {}
         self._outdated = set()
-        if self._node.clock() - self._polled_at >= len(members) / POLLS_PER_S:
+        if abs(self._node.clock() - self._polled_at) >= len(members) / POLLS_PER_S:
             await self.poll_leader()
 
     async def poll_leader(self) -> None:

@@ -11,6 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from managers.local_node import LocalNode
+from managers.runtime.clock import machine_lag_s
 from managers.runtime.every import periodic_service
 from p2p.exchange.retention.net_eviction import choose_evicted_nets
 from p2p.exchange.retention.shard_retention import DEADLINE_S, GAME_RETENTION, GB, disk_shortage_bytes
@@ -76,10 +77,11 @@ class NetRetention:
                     path.unlink()
 
     def _delete_stalled_downloads(self) -> None:
+        machine_time = self._node.clock() - machine_lag_s(self._node.clock)
         for folder in (self._node.folder.incoming, self._node.folder.incoming_nets):
             for path in folder.glob(f"*{SUFFIX}"):
                 with suppress(FileNotFoundError):  # it has just been completed
-                    if self._node.clock() - _modified_at(path) > STALLED_S:
+                    if machine_time - _modified_at(path) > STALLED_S:
                         path.unlink()
 
 

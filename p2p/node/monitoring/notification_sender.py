@@ -108,6 +108,7 @@ class ClusterNotificationSender(StandaloneSenderPolicy):
 
     def _announce_verdicts(self) -> Collection[Notification]:
         state = self._node.state
+        self._announced_until = min(self._announced_until, self._node.clock())  # the clock may have been corrected
         for experiment in state.experiments.values():
             ended_at = experiment.ended_at or 0.0
             if experiment.status not in WITH_VERDICT or ended_at <= self._announced_until:

@@ -21,6 +21,7 @@ from pydantic import AliasPath, BaseModel, ConfigDict, Field, ValidationError
 from managers.rental import provider
 from managers.rental.gpu_names import is_same_gpu
 from managers.rental.provider import ListedMachine, MachineLaunchSpec, MachineOffer, MachineStatus, ProviderError
+from managers.runtime.clock import machine_lag_s
 from managers.runtime.redaction import redact_text
 from managers.state.printable_line import one_line
 from p2p.rental.launch_spec import CUDA_MIN
@@ -175,7 +176,7 @@ class RunpodProvider:
 
     async def rent(self, offer: MachineOffer, order: MachineLaunchSpec) -> str:
         """Rent a machine; returns its id."""
-        stop_at = self._clock() + order.lifetime_s
+        stop_at = self._clock() - machine_lag_s(self._clock) + order.lifetime_s
         response = await self._calls.request(RENT, body=_build_order_body(offer, order, stop_at))
         if response.status != 201:
             raise _classify_order_error(response)
@@ -189,7 +190,8 @@ class RunpodProvider:
 
     async def schedule_shutdown(self, machine_id: str, until: float) -> bool:
         """Let the provider stop the machine at a time, unless this is called again."""
-        _require_status(await self._calls.request(CHANGE, machine_id, body={"stopAt": _format_iso_time(until)}))
+        stop_at = until - machine_lag_s(self._clock)
+        _require_status(await self._calls.request(CHANGE, machine_id, body={"stopAt": _format_iso_time(stop_at)}))
         return True
 
     async def read_output(self, machine_id: str, lines: int) -> str:

@@ -34,12 +34,14 @@ from collections import OrderedDict
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from email.utils import parsedate_to_datetime
 from http import HTTPStatus
 from typing import Self, TypeVar
 
 import aiohttp
 
 from managers.runtime.circuit_breaker import CircuitBreaker
+from managers.runtime.clock import seconds_since_boot
 from managers.state.printable_line import one_line
 from p2p.auth.lanes import Lane
 from p2p.auth.node_key import NodeKey
@@ -61,6 +63,7 @@ FRAMING_BYTES_MAX = 1 << 20  # how much a content encoding may add to a response
 OFFSET_MIN_S = 0.01
 # The largest clock correction. It keeps a node that lies about its time from getting signatures for the far future.
 OFFSET_MAX_S = 900.0
+DATE_AGE_MAX_S = 4.0  # how long the date of a response is used to estimate the time of its node
 NODES_MAX = 1024  # clock offsets and addresses are remembered for this many nodes
 # These error codes mean that another node has the address now.
 WRONG_NODE_CODES = frozenset({"other_audience", "other_host", "other_cluster"})
@@ -182,6 +185,7 @@ class SignedClient:
 
         # All of these are keyed by node.
         self._offsets: OrderedDict[str, float] = OrderedDict()  # seconds by which a node's clock is ahead
+        self._dates: OrderedDict[str, tuple[str, float]] = OrderedDict()  # the latest Date header, and when it arrived
         self._error_codes: OrderedDict[str, frozenset[str]] = OrderedDict()  # codes of the latest failed call
         self._failed: OrderedDict[str, None] = OrderedDict()  # an ordered set, which `pop_failed_nodes` empties
         self._unproven_at: OrderedDict[str, float] = OrderedDict()  # when a missing proof last counted as a failure
@@ -198,6 +202,17 @@ class SignedClient:
     def reset_breaker(self, node: str) -> None:
         """Reset the circuit breaker of a node that has restarted, so that it is called at once."""
         self._breaker.forget(node)
+
+    def estimate_time(self, node: str) -> float | None:
+        """Return the present time of a node's machine, to a second, or None unless it has just responded or refused."""
+        date, received_s = self._dates.get(node, ("", -math.inf))
+        age_s = seconds_since_boot() - received_s
+        if age_s > DATE_AGE_MAX_S:
+            return None
+        try:
+            return parsedate_to_datetime(date).timestamp() + age_s
+        except (ValueError, OverflowError):
+            return None
 
     def pop_failed_nodes(self) -> frozenset[str]:
         """Return the nodes to which a call has timed out or lost its connection since this was last called."""
@@ -419,6 +434,7 @@ class SignedClient:
             signing=self._signing_middleware(call),
             pin=self._find_pin(call.node),
         )
+        _put_lru(self._dates, call.node, (response.headers.get("Date", ""), seconds_since_boot()))
         if response.status == HTTPStatus.SWITCHING_PROTOCOLS or 200 <= response.status < 300:
             return response
         try:

@@ -11,6 +11,7 @@ from managers.log.local_consensus import LocalConsensus
 from managers.machine.node_folder import NodeFolder
 from managers.machine.state_manager import StateManager
 from managers.pipeline import REQUESTED_PROMOTIONS
+from managers.runtime.clock import SteadyClock
 from managers.runtime.live_settings import LiveSettings
 from managers.state.state_machine import StateMachine
 from p2p.auth.node_key import NodeKey
@@ -34,7 +35,7 @@ async def unstarted_node(settings: Settings) -> AsyncIterator[Node]:
         yield Node(
             link,
             LiveSettings(link.basics.settings, link.consensus),
-            NodeSession(OwnMemberFields(session=1), wall_clock, router),
+            NodeSession(OwnMemberFields(session=1), SteadyClock(), router),
             launcher,
             REQUESTED_PROMOTIONS,
         )

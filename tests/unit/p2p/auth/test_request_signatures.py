@@ -147,6 +147,13 @@ def test_a_clock_that_goes_back_brings_no_call_back():
     assert check(one, sealed(3, now=NOW + 1), NOW) == "taken"
 
 
+def test_a_clock_behind_the_forgotten_calls_tells_callers_a_time_that_it_accepts_once():
+    one = verifier(since=NOW + 600)
+    server_time = one.check(CALL, sealed(), now=NOW, epoch=EPOCH).details["server_time"]
+    assert [check(one, sealed(2, now=server_time)) for _ in range(2)] == ["taken", "replayed"]
+    assert check(one, sealed(3, now=NOW + 600)) == "clock_off"
+
+
 def test_what_was_sealed_before_this_process_began_is_not_taken():
     one = verifier(since=NOW)
     assert check(one, sealed(1, now=NOW - 1)) == "clock_off"

@@ -40,9 +40,8 @@ async def voter(
         feed = WatchFeed(consensus, machine.dump)
         walls = iter([WALL - slept_s])
         clock = SteadyClock(wall=lambda: next(walls, WALL), monotonic=lambda: 0.0)
-        node = SimpleNamespace(
-            local=SimpleNamespace(consensus=consensus, observe_peer_time=clock.catch_up_with_peer), clock=clock
-        )
+        local = SimpleNamespace(consensus=consensus, observe_peer_time=clock.catch_up_with_peer, check_clock=None)
+        node = SimpleNamespace(local=local, clock=clock)
         handlers = watch_and_propose_handlers(
             node, SimpleNamespace(is_voter=serves, copy_holders=set()), feed, lambda: WALL
         )

@@ -454,7 +454,9 @@ class ScriptedHttp:
         await asyncio.sleep(1)
         if address in self.errors:
             raise self.errors[address]
-        return SimpleNamespace(status=200, content=aiohttp.streams.EMPTY_PAYLOAD, content_length=0, release=bool)
+        return SimpleNamespace(
+            status=200, headers={}, content=aiohttp.streams.EMPTY_PAYLOAD, content_length=0, release=bool
+        )
 
     async def send_streaming(self, _method, address, *_, **_options):
         return await self.open_websocket(address)
