@@ -172,7 +172,9 @@ async def run_node_components(
 
     state = consensus.state
     clock = SteadyClock(at_least=state.now)
-    session = next_session(state.members, name, clock())
+    # An earlier run may have taken its session from a clock that was ahead, and this state may not have it.
+    last_session = await stored_membership.load_last_session_number(basics.store)
+    session = max(next_session(state.members, name, clock()), last_session + 1)
     own_record = await build_own_member_record(basics, session, is_known_guest=state.is_known_guest(name))
     link.journal.begin(state.seq)
     live_settings = LiveSettings(settings, consensus, prefer_local=duty != EVERYTHING)
@@ -193,7 +195,7 @@ async def run_node_components(
             new_id = link.cluster_id or secrets.token_hex(ID_BYTES)
             schema = settings.node.initial_schema or SCHEMA_NEWEST
             await stored_membership.load_or_create_cluster_id(consensus, basics.store, founder, folder, new_id, schema)
-        await basics.store.save_state({NAME_FACT: name})
+        await basics.store.save_state({NAME_FACT: name, stored_membership.SESSION_FACT: session})
         node = Node(link, live_settings, NodeSession(own_record, clock, router), launcher, duty, paths)
         node.local.machine.pause.load(await basics.store.load_state())
         await node.replay_floor.restore()

@@ -65,6 +65,16 @@ def test_a_voter_that_boots_ahead_before_the_others_neither_leads_nor_moves_the_
     assert_recovers(cluster)
 
 
+def test_a_voter_that_restarts_with_the_right_time_is_not_mistaken_for_a_copy_of_itself(cluster):
+    cluster.start_voters()
+    boot(cluster, "b", MINUTES_10)
+    cluster.wait(lambda: clock_warnings(cluster, "b"), 20)
+    gossiped_session = cluster.nodes["b"].local.session  # it is not in the state
+    boot(cluster, "b", 0)
+    assert cluster.wait(lambda: cluster.request("b").get("session")) > gossiped_session
+    assert_recovers(cluster)
+
+
 def test_a_voter_accepts_calls_again_after_callers_have_adapted_to_its_wrong_clock(cluster):
     cluster.start_voters()
     cluster.set_clock("b", MINUTES_10)

@@ -117,7 +117,7 @@ async def load_contacts(facts: NodeFactStore) -> tuple[NodeContact, ...]:
 
 
 async def load_last_session_number(facts: NodeFactStore) -> int:
-    """Return the latest session in which this node was admitted, or 0 before the first."""
+    """Return the latest session that this node has used, or 0 before the first."""
     try:
         return _SESSION.validate_python((await facts.load_state()).get(SESSION_FACT) or 0)
     except ValidationError:

@@ -1,6 +1,7 @@
 """Games and rows of a node's folders, counted; unfinished files beside them, removed."""
 
 import os
+from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -170,6 +171,7 @@ class FakeShards:
     def __init__(self):
         self.games = 2
         self.is_complete = True
+        self.newest_at = None
         self.guests = SimpleNamespace(counts_by_guest=lambda _game: {})
 
     def index_and_count(self, _game, *, is_alone):
@@ -178,8 +180,18 @@ class FakeShards:
             raise StorageError("broken")
         if self.games == "scanning":
             return None
-        total = SimpleNamespace(games=self.games, samples=10 * self.games, evaluations=100 * self.games, newest_at=None)
+        games = self.games
+        total = SimpleNamespace(games=games, samples=10 * games, evaluations=100 * games, newest_at=self.newest_at)
         return OwnShardCounts(total, 0, self.is_complete)
+
+
+def test_a_shard_from_a_clock_that_was_ahead_does_not_date_the_count_beyond_what_voters_accept(folder):
+    shards = FakeShards()
+    shards.newest_at = datetime.fromtimestamp(START + 7200, UTC)
+    counter = GameCountReporter("a", folder, shards, clock=lambda: START)
+    assert {body.count.newest_at for body in counter.decide_count_updates(StateBuilder().state).commands} == {
+        START + 60
+    }
 
 
 @pytest.mark.parametrize(
