@@ -1,6 +1,6 @@
 """Builds the status of the cluster: nodes, champions, ratings, installed nets and requests to promote; pure."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from managers.cluster.download_reports import ChampionInstallReports, PendingNetDownload
 from managers.cluster.game_rates import NodeThroughput
@@ -32,11 +32,12 @@ def build_node_rows(
     silent: Mapping[str, str],
     versions: NodeVersions,
     seen: NodesSnapshot = EMPTY_SNAPSHOT,
+    voters: Collection[str] = (),
 ) -> Iterator[status_records.NodeRow]:
     """Yield a row for each member, in the order of joining.
 
     `own` is this node's name, and `versions` are its versions. `silent` has a message for each node that is out of
-    contact. Only the leader knows the versions and resources of the others.
+    contact. Only the leader knows the versions and resources of the others. `voters` are the nodes that vote now.
     """
     selector = NodeSelector(state)
     for member in state.members.values():
@@ -56,7 +57,7 @@ def build_node_rows(
             joined_at=member.joined_at,
             public_key=member.public_key,
             versions=versions if is_self else reported_versions,
-            voter=member.node in state.voters,
+            voter=member.node in voters,
             spot=member.spot,
             addresses=member.addresses,
             unfit=seen.unfit.get(member.node) or silent.get(member.node, ""),

@@ -198,7 +198,8 @@ def _status_without_conditions(inputs: StatusInputs) -> status_records.NodeStatu
     known_nodes = inputs.known_nodes
     builder = _GameStatusBuilder(inputs)
     game_rows = tuple(builder.build_game_status(game) for game in inputs.games)
-    nodes = cluster_status.build_node_rows(state, node, inputs.silent, inputs.versions, known_nodes)
+    voters = inputs.voters if inputs.running else state.voters
+    nodes = cluster_status.build_node_rows(state, node, inputs.silent, inputs.versions, known_nodes, voters)
     peers = tuple(row for row in nodes if not row.self)
     alive_peers = tuple(peer for peer in peers if peer.alive)
     leader = state.roles.get(LEADER)
@@ -206,7 +207,7 @@ def _status_without_conditions(inputs: StatusInputs) -> status_records.NodeStatu
         running=inputs.running,
         node_id=node,
         role=_consensus_role(inputs, leader),
-        leader_id=None if leader is None or not inputs.running else leader.node,
+        leader_id=_find_leader_id(inputs, leader),
         term=leader.term if leader is not None and state.voters else None,
         epoch=0 if leader is None else leader.seq,
         cluster_id=state.cluster_id or None,
@@ -511,6 +512,15 @@ def build_daemon_row(service: ServiceStatus) -> status_records.DaemonRow:
         restarts=service.restarts,
         last_error=service.last_error or "",
     )
+
+
+def _find_leader_id(inputs: StatusInputs, leader: RoleLease | None) -> str | None:
+    """Return the state's leader, unless it is out of contact together with too many voters to have a majority."""
+    if leader is None or not inputs.running:
+        return None
+    absent = {*inputs.missing_voters, *inputs.silent} & {*inputs.voters}
+    is_lost = leader.node in absent and 2 * len(absent) >= len(inputs.voters)
+    return None if is_lost else leader.node
 
 
 def _consensus_role(inputs: StatusInputs, leader: RoleLease | None) -> str:

@@ -123,6 +123,11 @@ class StatusCache:
         """The replicated state as it is now."""
         return self._pipeline.consensus.state
 
+    @property
+    def voters(self) -> tuple[str, ...]:
+        """The nodes that vote now."""
+        return self._network.voters.current_voters
+
     def known_nodes(self) -> NodesSnapshot:
         """Return what this node currently knows about all nodes, including itself."""
         return self._known_nodes(self.health())
@@ -268,7 +273,7 @@ class StatusCache:
             silent=silent,
             withdrawn=frozenset(pipeline.files.guest_withdrawal_times()),
             known_nodes=known_nodes,
-            voters=self._network.voters.current_voters,
+            voters=self.voters,
             missing_voters=self._network.voters.unresponsive_voters,
             addresses=self.addresses,
             can_finalize=self._node.is_leader and schemas.can_finalize(self.state, self._node.name, lease_start),

@@ -126,6 +126,11 @@ class RaftConsensus(ConsensusBase[S, R], Consensus[S, R]):
         return status.term if status is not None and status.role is effects.RaftRole.LEADER else None
 
     @property
+    def is_joining(self) -> bool:
+        """Whether this node still waits for the leader to add it. Its status then lists the planned voters."""
+        return self._version == 0
+
+    @property
     def raft_process_pid(self) -> int | None:
         """The process id of the raft process, or None while there is none."""
         return None if self._child is None else self._child.pid
@@ -148,6 +153,8 @@ class RaftConsensus(ConsensusBase[S, R], Consensus[S, R]):
         status = reports.status
         if status is None:
             return f"the raft process {self._exit_reason or 'is starting'}"
+        if self.is_joining and status.term == 0 and now - reports.leaderless_s > LEADERLESS_S:
+            return "this node is waiting for the leader to add it to the voters; check that the leader is running"
         if not status.quorum:
             missing = sorted(set(status.voters) - {self._voter.node, *reports.connected})
             names = ", ".join(missing)

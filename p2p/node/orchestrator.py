@@ -374,6 +374,7 @@ class Node:
     async def _check_reachability_loop(self, beat: Beat) -> None:
         async def poll() -> None:
             await self._clock_check.compare_with_voters()
+            await self.voters.fetch_current_voters()
             await self.link.finder.locate_voters(self.voters.unresponsive_voters)
             await self.addresses.check_own_reachability()
             await self._voter_health.update_node_problems()

@@ -2,6 +2,7 @@
 
 import re
 import time
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -12,6 +13,7 @@ from p2p.consensus.raft.log_store import RaftStore
 from p2p.membership.join.stored_membership import load_contacts
 from p2p.membership.liveness.gossip_service import RETRY_S
 from p2p.node.cluster_link import FAILURES
+from p2p.node.voter_reconciler import VoterReconciler
 from p2p.transport.client.signed_calls import CallError
 from tests.support.nodes.file_holder import GAME, random_content, write_fake_shard
 from tests.support.nodes.process_cluster import COMPUTES, is_converged
@@ -251,3 +253,31 @@ def test_gossip_finds_a_restarted_node_whose_own_dials_fail(cluster):
 
 async def fail_to_dial(peer):
     raise CallError(peer, "no response")
+
+
+@pytest.mark.parametrize("founder_votes", [False, True], ids=["before_raft", "alone_in_raft"])
+def test_a_founder_that_dies_while_the_cluster_forms_is_the_only_voter_and_named_as_the_cause(cluster, founder_votes):
+    cluster.scheduler.timer_slack_s = 0.05
+    cluster.patch.setattr(VoterReconciler, "_change_raft_membership", hold := AsyncMock())
+    if not founder_votes:
+        cluster.patch.setattr(VoterReconciler, "_bootstrap_raft_group", hold)
+    cluster.start("a")
+    cluster.until(is_converged)
+    for name in "bcd":
+        cluster.start(name, "a")
+    cluster.wait(lambda: len(cluster.nodes) == 4 and all(node.local.state.voters for node in cluster.nodes.values()))
+    time.sleep(6)
+    assert all(set(cluster.request(name)["voters"]) <= {"a"} for name in "abcd")
+
+    cluster.kill("a")
+    time.sleep(LEASE_S + 10)
+    for name in "bcd":
+        status = cluster.request(name)
+        assert (status["voters"], status["leader_id"]) == (["a"], None)
+        assert [peer["node_id"] for peer in status["peers"] if peer["voter"]] == ["a"]
+        assert [row["node_id"] for row in cluster.request(name, path="/nodes")["nodes"] if row["voter"]] == ["a"]
+        places = [row["place"] for row in cluster.request(name, path="/cluster/voters")["voters"]]
+        assert places == ["voter", "coming in", "coming in"]
+        (outage,) = (found for found in status["conditions"] if found["type"].startswith("Quorum"))
+        assert outage["message"] == "No majority: the founder a stopped while the cluster was forming."
+        assert outage["remedy"].startswith("Restart a")

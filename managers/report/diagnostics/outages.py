@@ -16,7 +16,7 @@ from managers.report.summary.records import RentalStage
 from managers.report.text_format import join_names
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.cluster_state import ClusterState
-from managers.state.records.members import MEMBERS_MAX, Member, NodeTrustOrigin
+from managers.state.records.members import LEADER, MEMBERS_MAX, Member, NodeTrustOrigin
 
 DOWN_AFTER_S = 10.0  # a node is down after this long without contact; a live node refutes a suspicion sooner
 RESTART_S = 300.0  # a node that was stopped cleanly, or starts together with this one, gets this long to come back
@@ -46,6 +46,7 @@ class MemberReachability:
     unschedulable: Mapping[str, str] = field(default_factory=dict)  # why each node gets no jobs
     disconnected_voters: Collection[str] = ()  # the voters that have no Raft connection to this node
     ledger: Ledger | None = None
+    voters: Collection[str] = ()  # the nodes that vote now; if this is empty, those of the state count
 
 
 class OutageDetector:
@@ -92,7 +93,7 @@ class OutageDetector:
 
         # A voter that has lost only its Raft connection counts against the quorum, but is not down.
         down = {node: absence for node, absence in absences.items() if node in view.unreachable}
-        conditions = [*_check_quorum(view.state, absences)]
+        conditions = [*_check_quorum(view, absences)]
         if now - self._awake_since >= STARTUP_S:
             conditions += _detect_no_workers(view, down)
         return conditions + [
@@ -144,8 +145,8 @@ def _node_down_condition(node: str, absence: AbsenceReason) -> Condition:
     )
 
 
-def _check_quorum(state: ClusterState, absent: Mapping[str, AbsenceReason]) -> Iterator[Condition]:
-    voters = state.acting_voters
+def _check_quorum(view: MemberReachability, absent: Mapping[str, AbsenceReason]) -> Iterator[Condition]:
+    voters = view.voters or view.state.acting_voters
     missing = [node for node in voters if node in absent]
     responding_count = len(voters) - len(missing)
     majority = len(voters) // 2 + 1
@@ -154,6 +155,18 @@ def _check_quorum(state: ClusterState, absent: Mapping[str, AbsenceReason]) -> I
 
     count_text = f"{responding_count} of {len(voters)} voters responding"
     remedy = f"Restart {join_names(missing)}"
+    leadership = view.state.roles.get(LEADER)
+    planned = [node for node in view.state.voters if node not in voters]
+    if responding_count < majority and planned and leadership is not None and missing == [leadership.node]:
+        yield Condition(
+            type=ConditionType.QUORUM_LOST,
+            reason="FounderDown",
+            severity=Severity.CRITICAL,
+            message=f"No majority: the founder {leadership.node} stopped while the cluster was forming.",
+            detail=f"It had not yet added {join_names(planned)} to the voters, so no other leader can be elected.",
+            remedy=f"{remedy}. If it is lost for good, stop another node and run `ringrift voters recover` there.",
+        )
+        return
     if responding_count < majority:
         yield Condition(
             type=ConditionType.QUORUM_LOST,

@@ -11,7 +11,7 @@ import asyncio
 import math
 import time
 from collections import Counter
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -108,9 +108,10 @@ class NodeRowCache:
         source = self._source
         own_node = source.settings.node.node_id
         silent_nodes = source.local.silent_nodes
+        voters = source.board.voters
         inputs = SlowdownInputs(state, source.board.known_nodes(), source.clock(), source.local.wait_conditions)
         return lambda: add_slowdown_causes(
-            build_node_rows(state, own_node, silent_nodes, OWN_VERSIONS, inputs.seen), inputs
+            build_node_rows(state, own_node, silent_nodes, OWN_VERSIONS, inputs.seen, voters), inputs
         )
 
 
@@ -283,7 +284,7 @@ class ResourceUsageApi:
                 }
                 note = f"The leader {leader} did not provide a history; it may be running an older version."
 
-        build = partial(build_cluster_usage, self._local.state, samples, self._history, note)
+        build = partial(build_cluster_usage, self._local.state, samples, self._history, note, self._source.board.voters)
         return await run_in_thread(lambda: build().model_dump_json())
 
     async def _get_node_usage(self, request: web.Request) -> web.Response:
@@ -312,7 +313,11 @@ class ResourceUsageApi:
 
 
 def build_cluster_usage(
-    state: ClusterState, samples: Mapping[str, bytes], history: UsageHistory, note: str = ""
+    state: ClusterState,
+    samples: Mapping[str, bytes],
+    history: UsageHistory,
+    note: str = "",
+    voters: Collection[str] = (),
 ) -> ClusterUsageResponse:
     """Return a row for each member. The larger the cluster, the fewer recent minutes each row has."""
     jobs = state.jobs.assigned_by_node()
@@ -320,7 +325,7 @@ def build_cluster_usage(
     minutes = min(RECENT_MINUTES_MAX, max(RECENT_MINUTES_MIN, samples_per_member))
     nodes = {
         node: NodeUsageRow(
-            role=_member_role_label(state, member),
+            role=_member_role_label(state, member, voters),
             jobs=Counter(job.kind for job in jobs.get(node, ())),
             now=unpack_sample(samples.get(node, GAP)),
             recent=history.recent_minutes(node, minutes),
@@ -333,8 +338,8 @@ def build_cluster_usage(
     return ClusterUsageResponse(nodes=nodes, recent_minutes=max([RECENT_MINUTES_MIN, *lengths]), mean=mean, note=note)
 
 
-def _member_role_label(state: ClusterState, member: Member) -> str:
+def _member_role_label(state: ClusterState, member: Member, voters: Collection[str]) -> str:
     lease = state.roles.get(LEADER)
     if lease is not None and lease.node == member.node:
         return "leader"
-    return "voter" if member.node in state.voters else NON_VOTER_ROLES[member.origin]
+    return "voter" if member.node in voters else NON_VOTER_ROLES[member.origin]

@@ -45,6 +45,10 @@ class VoterMonitor:
         self._calls = calls
         self._monotonic = monotonic
         self._missing: dict[str, float] = {}  # when each disconnected voter was first missed
+        # The voters according to their own reports, for the time in which this node has no Raft log.
+        planned = consensus.state.voters
+        self._reported: tuple[str, ...] = () if node.name in planned else planned
+        self._is_report_fetched = False
         self.copy_holders: set[str] = set()  # nodes that do not vote and have reported a copy of the state on disk
 
     @property
@@ -57,9 +61,32 @@ class VoterMonitor:
     def current_voters(self) -> tuple[str, ...]:
         """The nodes that vote now, as far as this one knows. The state lists those that should vote."""
         engine = self._consensus.engine
-        if isinstance(engine, RaftConsensus):
+        if isinstance(engine, RaftConsensus) and not engine.is_joining:
             return () if engine.voter_status is None else engine.voter_status.voters
-        return self._consensus.state.voters if isinstance(engine, NonVoterConsensus) else ()
+        if not isinstance(engine, RaftConsensus | NonVoterConsensus) or not self._consensus.state.voters:
+            return ()
+        leader = self.leader
+        return self._reported or (() if leader is None else (leader.node,))  # a founder is the first voter
+
+    async def fetch_current_voters(self) -> None:
+        """Ask the voters who votes, if this node has no Raft log and a change of the voters may be incomplete."""
+        engine = self._consensus.engine
+        state = self._consensus.state
+        if not (isinstance(engine, NonVoterConsensus) or (isinstance(engine, RaftConsensus) and engine.is_joining)):
+            self._reported = self.current_voters
+            return
+        if not state.voters or (self._is_report_fetched and self._reported == state.voters):
+            return
+
+        nodes = sorted({*state.voters, *self.current_voters} - {self._node.name})
+        responses = await fetch_voter_reports(self._calls, nodes)
+        reports = [response for response in responses.values() if isinstance(response, VoterReport)]
+        from_log = [report for report in reports if report.term]  # a node that was never added has the term 0
+        if from_log:
+            self._reported = max(from_log, key=lambda report: report.version).voters
+        elif reports and not self._is_report_fetched:
+            self._reported = ()
+        self._is_report_fetched |= bool(reports)
 
     @property
     def leader(self) -> Member | None:
@@ -91,7 +118,7 @@ class VoterMonitor:
         now = self._monotonic()
         missing: set[str] = set()
         if isinstance(engine, RaftConsensus) and engine.voter_status is not None:
-            missing = set(engine.voter_status.voters) - {self._node.name, *engine.connected_peers}
+            missing = set(self.current_voters) - {self._node.name, *engine.connected_peers}
         self._missing = {node: self._missing.get(node, now) for node in missing}
 
     def own_voter_report(self) -> VoterReport:
@@ -101,15 +128,16 @@ class VoterMonitor:
         state = consensus.state
         engine = consensus.engine
         leadership = state.roles.get(LEADER)
-        voters = state.voters
+        voters = self.current_voters
         leader = None if leadership is None else leadership.node
+        if voters == (leader,) and leader in node.silent_nodes:
+            leader = None  # nobody can have succeeded it
         term = None
         serves = False
 
         # A voter knows more from Raft than the replicated state says.
         if isinstance(engine, RaftConsensus):
             status = engine.voter_status
-            voters = () if status is None else status.voters
             leader = None if status is None else status.leader
             term = None if status is None else status.term
             serves = status is not None and status.quorum and leader is not None and node.name in voters

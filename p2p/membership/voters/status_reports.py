@@ -25,7 +25,7 @@ class VoterReport(StateRecord):
     seq: Count
     version: Count
     wanted: Voters  # who should vote, by its state
-    voters: Voters  # who votes, by its log; a non-voter repeats `wanted`
+    voters: Voters  # who votes, by its log; a node without one repeats what the voters have reported
     leader: Name | None  # the Raft leader; a non-voter names the leader in its state
     term: Count | None  # the Raft term; None at a non-voter
     serves: bool  # whether it is a voter that has a leader and is connected to a majority

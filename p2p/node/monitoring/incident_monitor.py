@@ -186,6 +186,7 @@ class IncidentMonitor:
             unschedulable=unfit,
             disconnected_voters=self._voters.unresponsive_voters,
             ledger=self._renting.ledger,
+            voters=self._voters.current_voters,
         )
 
     def _record_leader_change(self) -> None:

@@ -95,6 +95,10 @@ class FakeFacade:
     def state(self) -> ClusterState:
         return self.loop.state
 
+    @property
+    def voters(self) -> tuple[str, ...]:
+        return self.loop.state.voters
+
     async def refresh_if_stale(self) -> None:
         """The status is as the test has set it."""
 

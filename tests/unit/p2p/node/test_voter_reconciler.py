@@ -31,6 +31,8 @@ KEYS = {node: NodeKey(node.encode() * 32) for node in "abcd"}
 class Raft(RaftConsensus[ClusterState, CommandResult]):
     """A voter that notes what it is asked."""
 
+    is_joining = False
+
     def __init__(self, voters: str, connected: str = "", refusal: str = "") -> None:
         self.standing = VoterStatus(RaftRole.LEADER, "a", 3, True, tuple(voters), 1)
         self.reached = tuple(connected)

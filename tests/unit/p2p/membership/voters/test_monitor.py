@@ -26,6 +26,7 @@ class MonitoredNode(StateBuilder):
 
     version = 7
     write_problem = ""
+    silent_nodes = ()
 
     def __init__(self, name="a", engine=None, wanted="abc"):
         super().__init__()
@@ -52,7 +53,8 @@ class MonitoredNode(StateBuilder):
         ("a", None, ("alone", True, ())),
         ("b", Raft("abd"), ("voter", True, ("a", "b", "d"))),
         ("d", Raft("abd"), ("voter", False, ("a", "b", "d"))),
-        ("c", FakeNonVoter(), ("follower", False, ("a", "b", "c"))),
+        ("c", FakeNonVoter(), ("follower", False, ("a",))),  # planned as a voter, so the plan is incomplete
+        ("d", FakeNonVoter(), ("follower", False, ("a", "b", "c"))),
     ],
 )
 def test_a_node_votes_only_if_its_state_and_its_consensus_agree(name, engine, expected):

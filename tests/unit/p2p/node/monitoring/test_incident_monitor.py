@@ -59,7 +59,7 @@ class WatchedNode:
         self.membership = SimpleNamespace(
             gossip=gossip, sightings=HeartbeatTable(), silent_nodes_s=lambda *_: self.silent_s, stall_adjusted_now=float
         )
-        voters = SimpleNamespace(cluster_write_problem="", unresponsive_voters=())
+        voters = SimpleNamespace(cluster_write_problem="", unresponsive_voters=(), current_voters=())
         link = SimpleNamespace(calls=None, basics=SimpleNamespace(store=self.store, is_guest=is_guest))
         node = SimpleNamespace(local=self, voters=voters, link=link, gossip=gossip, renting=self)
         self.monitor = IncidentMonitor(node, SimpleNamespace(log_activity_line=self.lines.append), str)
