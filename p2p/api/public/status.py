@@ -160,7 +160,7 @@ def status_handlers(
 def encode_full_status(status: NodeStatus, state: ClusterState, silent: Mapping[str, str]) -> bytes:
     """Encode the status with as many peers as fit. `silent` has the nodes whose heartbeats are missing."""
     listed_rows = {row.node_id: row for row in status.peers}  # these rows have data from heartbeats
-    rows = build_node_rows(state, status.node_id, silent, status.versions, voters=status.voters)
-    peer_rows = [row for row in rows if not row.self]
+    node_rows = build_node_rows(state, status.node_id, silent, status.versions, voters=status.voters)
+    peer_rows = [row for row in node_rows if not row.self]
     rows = tuple(listed_rows.get(row.node_id, row).model_copy(update={"alive": row.alive}) for row in peer_rows)
     return encode_status(status.model_copy(update={"peers": rows}))
