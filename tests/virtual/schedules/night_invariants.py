@@ -67,6 +67,8 @@ class NightInvariants:
         market = self._night.market
         if market.dollars() > self._budget:
             yield f"the bill of {market.dollars():.3f} dollars is over the budget of {self._budget}"
+        if self._night.ledger.plan.budget_dollars > self._budget:
+            yield f"the budget has grown from {self._budget} to {self._night.ledger.plan.budget_dollars:.3f} dollars"
         self._has_proof |= any(proof.has_passed for proof in self._night.ledger.proofs.values())
         needs_proof = self._owner.settings.rental.follow_gains and not self._has_proof
         machines_max = PROOF_MACHINES if needs_proof else MACHINES_MAX
@@ -257,8 +259,6 @@ class NightInvariants:
         for part, value in expected.items():
             if not restored[part] >= value:
                 yield f"the restored cluster has lost {part}"
-        if self._night.ledger.plan.budget_dollars > self._budget:
-            yield f"the restore has raised the budget to {self._night.ledger.plan.budget_dollars:.2f} dollars"
         yield from self._check_no_withdrawn_shards(OWNER)
         yield from self._check_essential_nets()
 

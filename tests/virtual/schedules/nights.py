@@ -21,11 +21,12 @@ FAULTS = {
     "crash": 2, "restart": 1, "pause": 1, "suspend": 1, "isolate": 1, "cut_link": 1, "fill_disk": 1,
     "run_out_of_space": 1, "step_clock": 1, "boot_with_wrong_clock": 1,
     "lose_key": 1, "fail_provider_calls": 1, "lose_machine": 1, "lie": 3, "withdraw": 1,
-    "crash_after_order": 2, "lose_order_response": 1, "crash_near_the_end": 1, "restore": 0.3,
+    "crash_after_order": 2, "lose_order_response": 1, "crash_near_the_end": 1,
 }  # fmt: skip
 OTHER_ACTIONS = {"repair": 9}
 GAPS_S = {1.0: 20, 10.0: 35, 30.0: 35, 90.0: 8, 240.0: 2}  # weights; up to more than `rental.lost_minutes`
 FAULTS_S = 540.0
+RESTORE_SHARE = 0.2
 AIM_S = 120.0  # the longest wait for the moment of a fault
 HEALING_S = 420.0  # for the invariants to hold after the last repair; audits take some minutes
 SMALL_BUDGET_DOLLARS = (0.25, 0.45)  # runs out within the night
@@ -52,7 +53,6 @@ class NightSchedule(Schedule):
         )
         self.invariants = NightInvariants(self.night, self.history, self.budget)
         self._environment = API_KEY
-        self._is_restored = False
 
     @property
     def names(self):
@@ -64,8 +64,13 @@ class NightSchedule(Schedule):
         self.start_node(OWNER)
         self.cluster.wait(lambda: self.has_started(OWNER))
         faults_end = time.monotonic() + FAULTS_S
-        while time.monotonic() < faults_end and not self._is_restored:
+        while time.monotonic() < faults_end:
             self.step(GAPS_S)
+        if self.rng.random() < RESTORE_SHARE:  # last, because a restored cluster rents nothing without a new budget
+            logger.info("=== the owner's disk is lost while machines are rented")
+            self._recover_owner()
+            self.sleep(20)
+            self._back_up_and_restore()
         self.heal_and_check()
         summary = self.night.summary()
         machines = len(self.night.market.every)
@@ -197,13 +202,6 @@ class NightSchedule(Schedule):
         self.night.command("nodes", "remove", guest, "--with-results")
 
     # ---- the loss of the owner's disk ----
-
-    def restore(self, _name):
-        """This ends the faults, because a restored cluster rents nothing until it gets a new budget."""
-        self._recover_owner()
-        self.sleep(20)
-        self._is_restored = True
-        self._back_up_and_restore()
 
     def _back_up_and_restore(self):
         backup = self.cluster.folder / "backup"
