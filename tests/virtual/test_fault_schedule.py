@@ -6,10 +6,10 @@ from managers.state import state_machine
 from managers.state.commands import ChangeSettings, Complete
 from tests.support.nodes.file_holder import write_fake_shard
 from tests.support.virtual.cluster import virtual_cluster
-from tests.virtual.fault_schedule import GAME, FaultSchedule
+from tests.virtual.schedules.voters import GAME, FaultSchedule
 
 
-@pytest.mark.parametrize("seed", [3, 12, 22])
+@pytest.mark.parametrize("seed", [0, 3, 4, 6])
 def test_the_invariants_hold_after_random_faults(tmp_path, seed):
     with virtual_cluster(tmp_path, seed=seed) as cluster:
         FaultSchedule(cluster, seed).run()

@@ -27,6 +27,7 @@ from tests.support.nodes.process_cluster import COMPUTES, is_converged
 from tests.support.system.skips import slow
 from tests.support.virtual.clock import rebind
 from tests.support.virtual.cluster import LEARNS
+from tests.support.virtual.fake_shards import Lie
 from tests.support.virtual.rental import API_KEY, RENTED_MACHINE, open_market
 from tests.support.virtual.webhook import Webhook
 
@@ -324,13 +325,14 @@ def start_rented_guests(cluster, count):
 
 
 @exercises("GUEST_REPLICATION", "AUDITS", "AUDIT_POLICY")
-def test_the_games_of_guests_are_offered_to_each_other_and_audited(cluster):
+def test_the_games_of_guests_are_copied_to_each_other_and_audited(cluster):
     cluster.settings += ("node.initial_schema=2",)  # in which guests poll the leader for the policy
     guest, _ = start_rented_guests(cluster, 2)
     cluster.wait(lambda: guest.exchange.policy._leader_choice, 20)
     cluster.scheduler.timer_slack_s = 3.0
-    cluster.wait(lambda: f"{guest.local.name} cannot copy a shard of guest" in cluster.read_log())
-    cluster.wait(lambda: f"{guest.local.name} has audited guest" in cluster.read_log())
+    cluster.wait(lambda: any(guest.local.folder.fetched_shards(GAME).glob("*.npz")))
+    cluster.jobs.lies[guest.local.name].add(Lie.RULES)
+    cluster.wait(lambda: guest.local.name in cluster.nodes["a"].exchange.withdrawn, 400)
 
 
 @exercises("EVIDENCE")

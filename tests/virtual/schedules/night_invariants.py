@@ -128,8 +128,19 @@ class NightInvariants:
                 yield f"{guest} lies, but has played too few games for an audit"
             elif self._cluster.is_serving(guest):
                 yield from self._check_no_withdrawn_shards(guest)
+        yield from self._check_champions_are_rated_again()
+        if problem := self._cluster.call(OWNER, _read_write_problem(self._owner)):
+            yield f"the owner's node cannot write: {problem}"
         if self._now() < max(self._disturbances, default=-inf) + CALM_S:
             yield "the last fault is too recent"
+
+    def _check_champions_are_rated_again(self):
+        state = self._owner.state
+        has_workers = any(member.cores and not member.draining for member in state.members.values())
+        for game, learner in state.learners.items():
+            rating = learner.ladder_ratings.get(learner.champion)
+            if has_workers and rating is not None and rating.node in self._withdrawn:
+                yield f"the champion of {game} was rated only by the withdrawn guest {rating.node}"
 
     def list_unproven_liars(self):
         liars = {guest for guest, lies in self._jobs.lies.items() if lies} - self._withdrawn
@@ -150,6 +161,7 @@ class NightInvariants:
         if self._restored_at == inf:
             yield from self._check_counts()
         yield from self._check_withdrawals()
+        yield from self._check_gains_that_earn_money()
         yield from self._check_essential_nets()
 
     def _check_cost(self, cost):
@@ -188,6 +200,15 @@ class NightInvariants:
             if abs(point["share"] - share) > STANDARD_ERRORS * error:
                 yield f"the summary shows a win rate of {point['share']:.2f} in {game}, but the truth is {share:.2f}"
 
+    def _check_gains_that_earn_money(self):
+        view = self._night.owner.renting._create_cluster_adapter().view()
+        for game, progress in (view.progress or {}).items():
+            learner = self._owner.state.learner(game)
+            for reign in (reign for reign in learner.reigns if reign.at in progress.gain_times):
+                rating = learner.ladder_ratings.get(reign.sha256)
+                if rating is not None and rating.node in self._withdrawn:
+                    yield f"the renter counts a gain in {game} that the withdrawn guest {rating.node} has measured"
+
     def _check_counts(self):
         """A machine that is lost may take its last games with it. One that leaves in calm times loses none."""
         state = self._owner.state
@@ -214,10 +235,20 @@ class NightInvariants:
         for guest in self._withdrawn - self.removed_by_hand:
             if not self._jobs.lies[guest]:
                 yield f"the honest guest {guest} was withdrawn: {self._owner.state.withdrawals[guest].reason}"
+            elif self._restored_at == inf:
+                yield from self._check_host_is_avoided(guest)
         for job in self._jobs.started:
             if guests := job.producers & self._withdrawn_at_assignment.get((job.name, job.node), set()):
                 yield f"{job.name} has trained on the games of {min(guests)}, which was withdrawn before"
         yield from self._check_no_withdrawn_shards(OWNER)
+
+    def _check_host_is_avoided(self, liar):
+        """Unless the liar's machine was gone before the renter could see its withdrawal."""
+        container = self._night.machines.containers[liar]
+        if self._has_left_in_calm(liar):
+            for machine in self._night.market.every.values():
+                if machine.host is container.machine.host and machine.made_at > container.started_at:
+                    yield f"{machine.host.host} was rented again, although its games have failed verification"
 
     def _check_no_withdrawn_shards(self, node):
         producers = {shard.node for shard in self._jobs.shards.find_in(self._cluster.folder / node)}
@@ -261,6 +292,10 @@ class NightInvariants:
                 yield f"the restored cluster has lost {part}"
         yield from self._check_no_withdrawn_shards(OWNER)
         yield from self._check_essential_nets()
+
+
+async def _read_write_problem(node):
+    return node.consensus.write_problem
 
 
 def _list_withdrawn(state):
