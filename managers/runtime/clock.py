@@ -6,19 +6,15 @@ So the node's clock catches up only when a peer confirms the new time. Until the
 It goes back only if the voters have never accepted its time (p2p/node/clock_check.py).
 """
 
-import sys
 import time
 from collections.abc import Callable
 
+from ringrift_core.system.boot_clock import BOOT_CLOCK, seconds_since_boot
+
+__all__ = ["AGREEMENT_S", "BOOT_CLOCK", "STEP_MIN_S", "SteadyClock", "machine_lag_s", "seconds_since_boot"]
+
 AGREEMENT_S = 60.0  # two clocks agree if they differ by at most this much
 STEP_MIN_S = 5.0  # the clock catches up only if it is at least this far behind
-# Linux always has CLOCK_BOOTTIME (number 7), but some of conda's Python builds do not define the constant.
-BOOT_CLOCK = getattr(time, "CLOCK_BOOTTIME", 7 if sys.platform == "linux" else time.CLOCK_MONOTONIC)
-
-
-def seconds_since_boot() -> float:
-    """Return monotonic seconds that keep counting while the machine sleeps, as CLOCK_MONOTONIC does on macOS."""
-    return time.clock_gettime(BOOT_CLOCK)
 
 
 class SteadyClock:

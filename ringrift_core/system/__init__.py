@@ -1,1 +1,1 @@
-"""OS limits on this process: cores, memory, cgroups, throttling and priority. Open first: resources.py."""
+"""OS limits on this process: cores, memory, cgroups, throttling, priority; its uptime. Open first: resources.py."""

@@ -2,7 +2,9 @@
 
 import json
 from collections import Counter
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import numpy as np
@@ -63,6 +65,13 @@ def test_nets_search_with_other_settings_than_the_heuristic_and_the_shard_has_th
         assert (found["considered"], found["value_weight"]) == search
     considered = [selfplay_settings(spec(tmp_path, sims=sims), by_net=True).search.considered for sims in (1, 16, 64)]
     assert considered == [2, 8, 16]
+
+
+def test_a_jump_of_the_machines_clock_during_a_job_does_not_change_the_dates_of_its_shards(tmp_path: Path, monkeypatch):
+    started_at = datetime.now(UTC)
+    jumped = SimpleNamespace(now=lambda _zone: started_at + timedelta(hours=2))
+    run_selfplay(spec(tmp_path, games=2), lambda _report: None, lambda: monkeypatch.setattr(job, "datetime", jumped))
+    assert abs(only_shard(tmp_path).manifest.header.created_at - started_at) < timedelta(hours=1)
 
 
 def test_a_released_spec_that_looks_for_wins_plays_like_any_other(tmp_path: Path):

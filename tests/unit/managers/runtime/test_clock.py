@@ -5,8 +5,8 @@ import time
 
 import pytest
 
-from managers.runtime import clock as clock_module
 from managers.runtime.clock import SteadyClock
+from ringrift_core.system import boot_clock
 
 
 class Machine:
@@ -84,4 +84,4 @@ def test_it_skips_ahead_only_to_a_time_that_its_machine_and_another_node_agree_o
 def test_a_python_without_the_name_of_the_boot_clock_still_uses_that_clock(monkeypatch):
     expected = time.CLOCK_BOOTTIME
     monkeypatch.delattr(time, "CLOCK_BOOTTIME")
-    assert runpy.run_path(clock_module.__file__)["BOOT_CLOCK"] == expected
+    assert runpy.run_path(boot_clock.__file__)["BOOT_CLOCK"] == expected
