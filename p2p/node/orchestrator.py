@@ -218,21 +218,18 @@ class Node:
         self.link = link
         self._paths = paths
         basics = link.basics
-        consensus = link.consensus
         calls = link.calls
         settings = basics.settings
         name = settings.node.node_id
 
-        # its clock
+        # this node, its clock, and what it knows of the others
         assert isinstance(run.clock, SteadyClock)
         self._clock_check = ClockCheck(run.clock, link)
         run = replace(run, check_clock=self._clock_check.require_safe_clock)
         self.replay_floor = ReplayFloor(basics.store)
-
-        # this node, and what it knows of the others
         self.gossip = link.create_gossip(run.own.session)
-        self.local = local = LocalNode(live, basics.folder, run, consensus, launcher, self.gossip, link.breaker)
-        self.voters = VoterMonitor(local, consensus, calls, time.monotonic)
+        self.local = local = LocalNode(live, basics.folder, run, link.consensus, launcher, self.gossip, link.breaker)
+        self.voters = VoterMonitor(local, link.consensus, calls, time.monotonic)
 
         # files between nodes, and the learning loop that works on them
         importer = NetImporter(basics.folder, run.clock, is_read=lambda sha256: is_trusted_net(local.state, sha256))
@@ -255,11 +252,8 @@ class Node:
         self._peers = exclude_own_addresses(settings.node.peers, own_address_aliases(settings.node))
         self.peer_watch = ForeignPeerMonitor(name, self._peers, local)
 
-        # voters: who votes, whether they are healthy, and whether this node's state matches theirs
-        demotion = DemotionDetector(name, calls, self.voters, link.learn_addresses, time.monotonic)
-        self._reconciler = VoterReconciler(local, link, demotion)
-        self._voter_health = VoterHealthMonitor(local, calls, consensus, self._heartbeat)
-        self.state_check = DivergenceChecker(name, consensus, calls, StateMachine().dump, time.monotonic)
+        # voters
+        self._build_voter_parts()
         self._saved_contacts: tuple[NodeContact, ...] = ()
         self._stored_schema = basics.last_schema
 
@@ -272,6 +266,15 @@ class Node:
         self.renting = RentalService(local, self.member_admin, provider_keys, calls, exchange.withdrawn)
         self._backups = _build_backups(local, settings, run.clock)
         self._register_listeners()
+
+    def _build_voter_parts(self) -> None:
+        """Build what decides who votes, checks whether they are healthy, and compares this node's state with theirs."""
+        link = self.link
+        name = self.local.name
+        demotion = DemotionDetector(name, link.calls, self.voters, link.learn_addresses, time.monotonic)
+        self._reconciler = VoterReconciler(self.local, link, demotion)
+        self._voter_health = VoterHealthMonitor(self.local, link.calls, link.consensus, self._heartbeat)
+        self.state_check = DivergenceChecker(name, link.consensus, link.calls, StateMachine().dump, time.monotonic)
 
     def _register_listeners(self) -> None:
         """Register the condition sources, and the callbacks through which parts react without waiting for a poll."""
