@@ -14,7 +14,7 @@ import platform
 from collections.abc import Callable, Iterator
 from contextlib import nullcontext
 from dataclasses import asdict
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from pathlib import Path
 from time import monotonic
 
@@ -38,7 +38,7 @@ from ringrift_core.selfplay.shard_io import read_manifest, write_shard
 from ringrift_core.selfplay.shard_manifest import ShardHeader, ShardPlayer
 from ringrift_core.selfplay.spool import PACK_S, lock_spool, pack_spool
 from ringrift_core.selfplay.unfinished_games import claim_unfinished, write_unfinished
-from ringrift_core.system.boot_clock import seconds_since_boot
+from ringrift_core.system.boot_clock import JumpProofClock
 
 GAMES_PER_SHARD = 256
 FIRST_SHARD_AGE_S = 1.0  # an empty folder gets its first shard this early, so that a new user soon sees games
@@ -207,8 +207,7 @@ class ShardWriter:
         self._emit = emit
         self._pending: list[PlayedGame] = []
         self._written_at = monotonic()  # when the last shard was written
-        # Shards are dated from this, so that a jump of the machine's clock does not make other nodes refuse them.
-        self._booted_at = datetime.now(UTC) - timedelta(seconds=seconds_since_boot())
+        self._clock = JumpProofClock()
         self._age_s = spec.shard_seconds if any(spec.out.glob("*")) else min(FIRST_SHARD_AGE_S, spec.shard_seconds)
 
         # Totals of the written shards.
@@ -249,7 +248,7 @@ class ShardWriter:
             search=self._search,
             seed=self._spec.seed,
             host=platform.node(),
-            created_at=self._booted_at + timedelta(seconds=seconds_since_boot()),
+            created_at=self._clock.now(),
             evaluations=self._selfplay.search.counters.evaluated - self._evaluations,
         )
 

@@ -98,7 +98,10 @@ def install_clock(patch, scheduler):
     }
     rebind(patch, replacements)
     for name, module in list(sys.modules.items()):
-        if name.startswith(("p2p.", "managers.")) and vars(module).get("datetime") is datetime.datetime:
+        if (
+            name.startswith(("p2p.", "managers.", "ringrift_core.system."))
+            and vars(module).get("datetime") is datetime.datetime
+        ):
             patch.setattr(module, "datetime", VirtualDatetime)
     patch.setattr(socket.SocketIO, "readinto", run_until_readable)
     patch.setattr(asyncio.BaseEventLoop, "time", lambda _: real_monotonic())  # the loops of commands

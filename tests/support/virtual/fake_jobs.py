@@ -27,6 +27,7 @@ from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry.checkpoint_import import ADAPT, admit_net, register_verified_net
 from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.storage import make_folder, write_atomic
+from ringrift_core.system.boot_clock import JumpProofClock
 from tests.sim.cluster.hidden_strengths import FIRST_ELO
 from tests.sim.cluster.learning_curves import CURVES, CurveStrengths, Experience
 from tests.support.nodes.file_holder import NOON
@@ -137,6 +138,7 @@ class FakeJob:
         self.request = request
         self.queue = ReportQueue()
         self._jobs = jobs
+        self._clock = JumpProofClock()
         self._worked_at = time.monotonic()
         self._spec = SPEC_ADAPTER.validate_json(request.spec)
         active = node.jobs.running.get(request.name.partition(PROCESS_SEPARATOR)[0])
@@ -196,7 +198,8 @@ class FakeJob:
                 player = find_player(self._spec)
                 await self.queue.put({"event": "net", "model": player})
             write_atomic(self.request.folder / "progress", b"")  # fails on a full disk
-            name = self._jobs.shards.write(self.node, self._spec, pace.shard_games, pace.shard_samples, self._lies)
+            size = pace.shard_games, pace.shard_samples
+            name = self._jobs.shards.write(self.node, self._spec, self._clock.now(), *size, self._lies)
             games = shards * pace.shard_games
             totals = {"games": games, "written_games": games, "written_samples": shards * pace.shard_samples}
             await self.queue.put({"event": "shard", "name": name, "games": pace.shard_games})

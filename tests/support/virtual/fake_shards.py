@@ -2,10 +2,8 @@
 
 import asyncio
 import secrets
-import time
 from collections import Counter
 from dataclasses import asdict, dataclass
-from datetime import UTC, datetime
 from enum import StrEnum
 from pathlib import Path
 
@@ -45,7 +43,7 @@ class FakeShards:
         self.by_stem = {}
         self.games = Counter()  # by node and game
 
-    def write(self, node, spec, games, samples, lies):
+    def write(self, node, spec, created_at, games, samples, lies):
         """Store a shard of the selfplay job with this spec on a node, and return its name."""
         key = ConfigKey.parse(spec.game)
         version = 1 if spec.model in BUILT_IN_PLAYERS else spec.search_version
@@ -57,7 +55,7 @@ class FakeShards:
             search={"sims": spec.sims, "search_version": version, "search": search},
             seed=spec.seed,
             host=node.name,
-            created_at=datetime.fromtimestamp(time.time(), UTC),
+            created_at=created_at,
             evaluations=samples * spec.sims,
         )
         counts = ShardCounts(games, plies=2 * samples, decisions=samples, samples=samples)

@@ -2,6 +2,7 @@
 
 import asyncio
 from dataclasses import dataclass
+from math import inf
 
 from managers.machine.gpu_probe import Gpu, GpuSnapshot
 from managers.rental.provider import ProviderError
@@ -20,6 +21,7 @@ CORES = 4  # enough to train while it plays; each further one costs a selfplay p
 GPU_BYTES = 24 << 30
 GB_PER_HOUR = 3.0  # each way
 WATCH_S = 2.0
+RESTART_S = 15.0  # as in deploy/bootstrap/node.sh
 
 
 @dataclass
@@ -28,6 +30,7 @@ class Container:
     environment: dict
     started_at: float
     ended_at: float | None = None
+    restart_at: float = inf  # of its node, on the scheduler's clock
 
 
 class NodeAccount(Account):
@@ -76,7 +79,7 @@ class RentedMachines:
             machine = self.containers[name].machine
             if machine in computing:
                 self._transfer(name, transferred_bytes, transferred_bytes)
-                self._collect_exit(name)
+                self._restart_after_exit(name)
             else:
                 self._end_container(name)
         for machine in computing:
@@ -84,6 +87,7 @@ class RentedMachines:
                 self._start_container(machine)
 
     def restart_node(self, name):
+        self.containers[name].restart_at = inf
         self.cluster.start(name, (), COMPUTES, "node.spot=true", environment=self.containers[name].environment)
 
     def _start_container(self, machine):
@@ -113,13 +117,17 @@ class RentedMachines:
         self.cluster.scheduler.kill(_watchdog_name(name), WAIT_S)
         self.cluster.destroy(name)
 
-    def _collect_exit(self, name):
-        """A node may exit because it was removed or cannot join. Only the renter or the watchdog ends its machine."""
+    def _restart_after_exit(self, name):
+        """A node may exit because it was removed, or reaches no voter."""
+        container = self.containers[name]
         process = self.cluster.processes.get(name)
         if process is not None and process.is_closed():
             error = self.cluster.wait_for_exit(name)
             if not isinstance(error, RingriftError | None):
                 raise error
+            container.restart_at = self.cluster.scheduler.now + RESTART_S
+        elif self.cluster.scheduler.now >= container.restart_at:
+            self.restart_node(name)
 
     def _transfer(self, name, received_bytes, sent_bytes):
         machine = self.containers[name].machine

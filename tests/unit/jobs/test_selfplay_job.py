@@ -22,6 +22,7 @@ from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING
 from ringrift_core.selfplay.shard_check import check_folder
 from ringrift_core.selfplay.shard_files import list_shard_paths
 from ringrift_core.selfplay.shard_io import Shard, read_shard
+from ringrift_core.system import boot_clock
 
 
 def spec(out: Path, **changes: Any) -> SelfplaySpec:
@@ -67,11 +68,13 @@ def test_nets_search_with_other_settings_than_the_heuristic_and_the_shard_has_th
     assert considered == [2, 8, 16]
 
 
-def test_a_jump_of_the_machines_clock_during_a_job_does_not_change_the_dates_of_its_shards(tmp_path: Path, monkeypatch):
+@pytest.mark.parametrize("hours", [2, -2])
+def test_the_dates_of_shards_follow_the_machines_clock_back_but_not_ahead(tmp_path: Path, monkeypatch, hours):
     started_at = datetime.now(UTC)
-    jumped = SimpleNamespace(now=lambda _zone: started_at + timedelta(hours=2))
-    run_selfplay(spec(tmp_path, games=2), lambda _report: None, lambda: monkeypatch.setattr(job, "datetime", jumped))
-    assert abs(only_shard(tmp_path).manifest.header.created_at - started_at) < timedelta(hours=1)
+    jumped = SimpleNamespace(now=lambda _zone: started_at + timedelta(hours=hours))
+    run_selfplay(spec(tmp_path, games=2), lambda _: None, lambda: monkeypatch.setattr(boot_clock, "datetime", jumped))
+    expected = started_at + timedelta(hours=min(0, hours))
+    assert abs(only_shard(tmp_path).manifest.header.created_at - expected) < timedelta(hours=1)
 
 
 def test_a_released_spec_that_looks_for_wins_plays_like_any_other(tmp_path: Path):
