@@ -18,7 +18,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import CommandPayload, Drain, RemoveMember, SetVoters
 from managers.state.records.base import Name, StateRecord, Text
 from managers.state.records.members import Member
-from managers.state.records.tokens import GuestInvitation
+from managers.state.records.tokens import GUEST_NAME, GuestInvitation
 from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
 from p2p.transport.client.signed_calls import CallError, CallRefusedError, UnverifiedAddressError
 from p2p.transport.server.error_responses import RequestError
@@ -130,9 +130,14 @@ class MemberAdmin:
 
     async def _remove_guest_and_games(self, node: str) -> MemberActionProgress:
         state = self._local.state
-        if not any(node in learner.data for learner in state.learners.values()):
+        learners = state.learners.values()
+        has_games = any(node in learner.data for learner in learners)
+        has_ratings = any(rating.node == node for learner in learners for rating in learner.ladder_ratings.values())
+        if not (has_games or has_ratings):
             self._require_member(node)
-        if not state.is_known_guest(node):
+        # The state forgets the origin of a member that has left without games.
+        is_forgotten_guest = state.is_guest(node) and not has_games and GUEST_NAME.fullmatch(node) is not None
+        if not (state.is_known_guest(node) or is_forgotten_guest):
             raise RequestError(f"{node} is not a guest: only the games of guests can be deleted", 409, code="no_guest")
 
         if state.find_node(node) is not None:

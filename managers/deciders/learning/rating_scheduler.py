@@ -1,7 +1,7 @@
 """RatingScheduler: queues a rating job for each champion that needs one.
 
 A rating follows the promotion at once, and the next gauntlet waits longer for it (evaluation_budget.py). Ratings
-decide neither promotions nor automatic rollbacks.
+decide neither the gate nor rollbacks, but may let the bundled net replace a champion of other origin (starting_net.py).
 """
 
 from collections.abc import Collection

@@ -26,11 +26,14 @@ RESTART_S = 15.0  # as in deploy/bootstrap/node.sh
 
 @dataclass
 class Container:
+    """Times are true ones."""
+
     machine: RentedMachine
     environment: dict
     started_at: float
     ended_at: float | None = None
-    restart_at: float = inf  # of its node, on the scheduler's clock
+    deadline: float = 0.0  # of its watchdog
+    restart_at: float = inf  # of its node
 
 
 class NodeAccount(Account):
@@ -76,10 +79,9 @@ class RentedMachines:
         transferred_bytes = GB_PER_HOUR * GB * (self.cluster.scheduler.now - self._updated_at) / HOUR_S
         self._updated_at = self.cluster.scheduler.now
         for name in self.running:
-            machine = self.containers[name].machine
-            if machine in computing:
+            self._restart_after_exit(name)
+            if self.containers[name].machine in computing:
                 self._transfer(name, transferred_bytes, transferred_bytes)
-                self._restart_after_exit(name)
             else:
                 self._end_container(name)
         for machine in computing:
@@ -89,6 +91,16 @@ class RentedMachines:
     def restart_node(self, name):
         self.containers[name].restart_at = inf
         self.cluster.start(name, (), COMPUTES, "node.spot=true", environment=self.containers[name].environment)
+
+    def committed_dollars(self):
+        """What the running machines would cost from now on if nobody renewed their deadlines."""
+        dollars = 0.0
+        for container in map(self.containers.get, self.running):
+            machine = container.machine
+            price = machine.host.traffic_price
+            hours = max(0.0, min(container.deadline, machine.stop_at) - self.cluster.scheduler.true_time()) / HOUR_S
+            dollars += hours * (machine.dollars_per_hour + GB_PER_HOUR * (price.download + price.upload))
+        return dollars
 
     def _start_container(self, machine):
         cluster = self.cluster
@@ -109,7 +121,7 @@ class RentedMachines:
 
         watchdog = _watchdog_name(name)
         cluster.scheduler.clocks[watchdog] = cluster.scheduler.clocks[name]
-        cluster.scheduler.spawn(watchdog, self._watch(deadline_file, environment))
+        cluster.scheduler.spawn(watchdog, self._watch(self.containers[name], deadline_file))
         self.restart_node(name)
 
     def _end_container(self, name):
@@ -125,8 +137,8 @@ class RentedMachines:
             error = self.cluster.wait_for_exit(name)
             if not isinstance(error, RingriftError | None):
                 raise error
-            container.restart_at = self.cluster.scheduler.now + RESTART_S
-        elif self.cluster.scheduler.now >= container.restart_at:
+            container.restart_at = self.cluster.scheduler.true_time() + RESTART_S
+        elif self.cluster.scheduler.true_time() >= container.restart_at:
             self.restart_node(name)
 
     def _transfer(self, name, received_bytes, sent_bytes):
@@ -135,11 +147,13 @@ class RentedMachines:
         counters = TrafficCounters(received_bytes=machine.received_bytes, sent_bytes=machine.sent_bytes)
         self.cluster.machines[name].traffic = counters
 
-    async def _watch(self, path, environment):
-        deadline = own_machine.Deadline(path, float(environment[own_machine.FIRST_SECONDS]))
+    async def _watch(self, container, path):
+        deadline = own_machine.Deadline(path, float(container.environment[own_machine.FIRST_SECONDS]))
         while True:
-            if deadline.remaining_s() <= 0:
-                self._self_destruct(environment)
+            remaining_s = deadline.remaining_s()
+            container.deadline = self.cluster.scheduler.true_time() + remaining_s
+            if remaining_s <= 0:
+                self._self_destruct(container.environment)
             await asyncio.sleep(WATCH_S)
 
     def _self_destruct(self, environment):

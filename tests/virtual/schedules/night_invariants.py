@@ -40,6 +40,7 @@ class NightInvariants:
         self._owner_seen_at = self._now()
         self._withdrawn_at_assignment = {}  # by job and node
         self._has_proof = False
+        self._rentals = {}  # the ledger's latest entry for each machine
         self._restored_at = inf
         history.checks += [self._check_decision, self._check_champion]
 
@@ -67,6 +68,9 @@ class NightInvariants:
         market = self._night.market
         if market.dollars() > self._budget:
             yield f"the bill of {market.dollars():.3f} dollars is over the budget of {self._budget}"
+        if (worst_bill := market.dollars() + self._night.machines.committed_dollars()) > self._budget:
+            yield f"without a renter, the bill would reach {worst_bill:.3f} dollars of a budget of {self._budget}"
+        self._rentals |= self._night.ledger.rentals
         if self._night.ledger.plan.budget_dollars > self._budget:
             yield f"the budget has grown from {self._budget} to {self._night.ledger.plan.budget_dollars:.3f} dollars"
         self._has_proof |= any(proof.has_passed for proof in self._night.ledger.proofs.values())
@@ -145,7 +149,8 @@ class NightInvariants:
     def list_unproven_liars(self):
         liars = {guest for guest, lies in self._jobs.lies.items() if lies} - self._withdrawn
         learners = self._owner.state.learners.values()
-        return sorted(guest for guest in liars if any(guest in learner.data for learner in learners))
+        raters = {rating.node for learner in learners for rating in learner.ladder_ratings.values()}
+        return sorted(liars & {*raters, *(node for learner in learners for node in learner.data)})
 
     def check_nothing_is_rented(self):
         for machine in self._night.market.existing():
@@ -170,6 +175,13 @@ class NightInvariants:
         # A backup cannot know the machines that were ordered after it.
         if cost["dollars"] < bill and all(machine.made_at < self._restored_at for machine in market.every.values()):
             yield f"the summary reports {cost['dollars']:.4f} dollars, but the bill is {bill:.4f}"
+        for machine in market.every.values():
+            rental = self._rentals.get(machine.order.name)
+            if rental and (rental.dollars < machine.dollars or rental.traffic_dollars < machine.traffic_dollars):
+                yield (
+                    f"the ledger has {rental.dollars:.4f} dollars for {rental.name}, with {rental.traffic_dollars:.4f} "
+                    f"for traffic, but the bill is {machine.dollars:.4f}, with {machine.traffic_dollars:.4f}"
+                )
         traffic = sum(machine.traffic_dollars for machine in market.every.values())
         unwatched_s = MACHINES_MAX * self._disturbed_s + OVERCHARGE_S * len(market.every)
         never_started = len(market.every) - len(self._night.machines.containers)

@@ -94,6 +94,7 @@ class NightSchedule(Schedule):
 
     def start_node(self, name):
         if name == OWNER:
+            self.cluster.set_clock(OWNER, 0.0)  # nobody contradicts the only voter (docs/guide/cluster.md)
             self.night.rent(self.budget, *self.settings, environment=self._environment)
         else:
             self.night.machines.restart_node(name)
@@ -117,11 +118,6 @@ class NightSchedule(Schedule):
         super().isolate(name)
         if self.rng.random() < 0.5:
             self.cluster.partition([name], [OUTSIDE])
-
-    def boot_with_wrong_clock(self, name):
-        """The owner is the only voter, so no other clock can keep it from moving the state's time."""
-        if name != OWNER:
-            super().boot_with_wrong_clock(name)
 
     def run_out_of_space(self, name):
         """The disk still works, but retention deletes what it can."""

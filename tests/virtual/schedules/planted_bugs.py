@@ -25,9 +25,7 @@ def copy_checkout(target):
         if (ROOT / name).is_file():
             (target / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(ROOT / name, target / name)
-    subprocess.run(
-        ["git", "init", "--quiet"], cwd=target, check=True
-    )  # `git apply` would act on a repository around it
+    subprocess.run(["git", "init", "--quiet"], cwd=target, check=True)  # or `git apply` uses one around it
 
 
 def find_bug(patch, folder):

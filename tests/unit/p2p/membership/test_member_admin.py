@@ -17,7 +17,8 @@ from managers.state.records.members import LEADER
 from p2p.membership.member_admin import MemberActionProgress, MemberAdmin
 from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError, UnverifiedAddressError
 from p2p.transport.server.error_responses import RequestError
-from tests.support.builders.cluster_state import GAME, StateBuilder, training, training_outcome
+from tests.support.builders.champion_ratings import queue_rating
+from tests.support.builders.cluster_state import GAME, A, StateBuilder, rating_outcome, training, training_outcome
 
 T = TypeVar("T")
 FILE = FileRef(kind="net", game=GAME, sha256="a" * 64, size_bytes=2_000_000, chunks="a" * 64, at=1, own=True)
@@ -218,6 +219,18 @@ def test_a_guest_is_removed_with_its_games_also_after_it_has_left():
     assert guest not in leader.cluster.state.members
     assert do(leader.orders.remove(guest, with_results=True)).done
     assert leader.withdrawn == [guest, guest]
+
+
+def test_a_guest_that_has_left_only_a_rating_can_be_withdrawn():
+    leader, guest = Leader("abc"), "guest.00000001"
+    cluster = leader.cluster
+    cluster.join(guest)
+    cluster.force_promote(A)
+    job = queue_rating(cluster)
+    cluster.do(Complete(job=job, fence=cluster.start_job(job, guest), outcome=rating_outcome(2500)))
+    assert do(leader.orders.remove(guest)).done
+    assert do(leader.orders.remove(guest, with_results=True)).done
+    assert leader.withdrawn == [guest]
 
 
 @pytest.mark.parametrize(("node", "why"), [("b", "only the games of guests"), ("guest.00000002", "unknown node")])

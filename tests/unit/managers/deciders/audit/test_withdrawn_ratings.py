@@ -4,8 +4,11 @@ import pytest
 
 from managers.deciders.audit.withdrawn_ratings import without_withdrawn_ratings
 from managers.deciders.learning.rating_scheduler import RatingScheduler, choose_links
+from managers.rental.spending_history import SpendingHistory
 from managers.rental.view_builder import FIRST_ELO, RenterObservations, build_cluster_view
-from managers.state.commands import SetWithdrawal
+from managers.report.summary.builder import build_summary
+from managers.report.summary.inputs import SummaryInputs
+from managers.state.commands import Complete, SetWithdrawal
 from managers.state.records.withdrawals import WithdrawalRecord
 from ringrift_core.config.schema import Settings
 from ringrift_core.players.ladder import ladder_rungs
@@ -20,11 +23,7 @@ LIAR = "liar"
 def promote_and_rate(cluster, net, elo, node):
     cluster.force_promote(net)
     (job,) = cluster.apply_decision(RatingScheduler(SETTINGS).decide(cluster.state, cluster.now))
-    cluster.complete(job.id, rating_outcome(elo, wins=150))
-    learner = cluster.learner()
-    ratings = {**learner.ladder_ratings, net: learner.ladder_ratings[net].model_copy(update={"node": node})}
-    learners = {GAME: learner.model_copy(update={"ladder_ratings": ratings})}
-    cluster.state = cluster.state.model_copy(update={"learners": learners})
+    cluster.do(Complete(job=job.id, fence=cluster.start_job(job.id, node), outcome=rating_outcome(elo, wins=150)))
     cluster.advance(3600)
 
 
@@ -67,8 +66,10 @@ def test_the_champion_is_rated_again_without_the_invented_link(cluster):
 def test_an_invented_gain_earns_no_money_and_is_not_shown(cluster):
     def observe():
         view = build_cluster_view(cluster.state, SETTINGS, RenterObservations())
-        return view.elo + FIRST_ELO, build_status(cluster).games[0].champion.elo
+        status = build_status(cluster)
+        summary = build_summary(SummaryInputs(cluster.state, SETTINGS, status, None, SpendingHistory()))
+        return view.elo + FIRST_ELO, status.games[0].champion.elo, len(summary.games[0].curve)
 
-    assert observe() == (TOP_ELO + 400, TOP_ELO + 400)
+    assert observe() == (TOP_ELO + 400, TOP_ELO + 400, 2)
     withdraw(cluster)
-    assert observe() == (TOP_ELO - 200, None)
+    assert observe() == (TOP_ELO - 200, None, 1)
