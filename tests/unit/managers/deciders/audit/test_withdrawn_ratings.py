@@ -17,7 +17,7 @@ from tests.support.builders.cluster_state import GAME, A, B, C, StateBuilder, ra
 
 TOP_ELO = ladder_rungs(GAME)[-1].elo
 SETTINGS = Settings(games=(GAME,))
-LIAR = "liar"
+LIAR = "guest.00000001"
 
 
 def promote_and_rate(cluster, net, elo, node):
