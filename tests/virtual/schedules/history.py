@@ -8,6 +8,7 @@ from collections import defaultdict
 from managers.state import commands, state_machine
 from managers.state.cluster_state import TransitionKind
 from managers.state.records.jobs import JobStatus
+from managers.state.refusals import RefusalCode
 
 CLOCK_AHEAD_S = 120.0  # clocks that differ by a minute still agree
 
@@ -15,10 +16,10 @@ CLOCK_AHEAD_S = 120.0  # clocks that differ by a minute still agree
 class History:
     def __init__(self, cluster):
         self.violations = {}  # used as an ordered set
-        self.checks = [self._check_order, self._check_fences, self._check_time]  # each takes (before, command, after)
+        self.checks = [self._check_fences, self._check_time]  # each takes (before, command, after)
         self._cluster = cluster
         self._changes = defaultdict(set)  # by cluster and seq, from all nodes
-        self._applied_at = {}  # the seq of each command, by its client and number
+        self._accepted_at = {}  # the seq of each command, by its cluster, client and number
         self._completed_at = {}  # the seq at which each job has succeeded
         self._apply = state_machine.apply_command
         cluster.patch.setattr(state_machine, "apply_command", self._apply_and_check)
@@ -30,7 +31,10 @@ class History:
 
     def _apply_and_check(self, before, command):
         after, result = self._apply(before, command)
-        if after.seq > before.seq and self._is_live():
+        if not self._is_live():
+            return after, result
+        self.violations |= dict.fromkeys(self._check_retry(before, command, result))
+        if after.seq > before.seq:
             for check in self.checks:
                 self.violations |= dict.fromkeys(check(before, command, after))
         return after, result
@@ -46,10 +50,16 @@ class History:
             if self._completed_at.setdefault(job, after.seq) != after.seq:
                 self.violations[f"a job counts twice: {job}"] = None
 
-    def _check_order(self, _before, command, after):
-        first_seq = self._applied_at.setdefault((after.cluster_id, command.client, command.sequence), after.seq)
-        if first_seq != after.seq:
-            yield f"a command was applied twice: {command.body.kind}, as numbers {first_seq} and {after.seq}"
+    def _check_retry(self, before, command, result):
+        """A command that was accepted gets the same result whenever it is repeated, unless its client has moved on."""
+        key = before.cluster_id, command.client, command.sequence
+        if result.accepted:
+            self._accepted_at.setdefault(key, result.seq)
+        first_seq = self._accepted_at.get(key)
+        is_repeated = first_seq is not None and first_seq <= before.seq
+        if is_repeated and (result.seq != first_seq or not result.accepted):
+            if result.accepted or result.refusal.code is not RefusalCode.SUPERSEDED:
+                yield f"a command was applied twice: {command.body.kind}, first as number {first_seq}"
 
     def _check_fences(self, before, command, _after):
         body = command.body

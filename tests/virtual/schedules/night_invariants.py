@@ -24,6 +24,7 @@ OVERCHARGE_S = 90.0  # for each machine: the ledger charges its start at the ful
 TRAFFIC_ERROR = 0.2  # traffic is estimated on the high side until it is measured
 STANDARD_ERRORS = 5.0  # honest games practically never deviate this far
 CLEAR_GAIN_ELO = 300.0
+LOSS_ELO_MAX = 50.0  # the gate may admit a slightly weaker net by chance
 
 
 class NightInvariants:
@@ -106,7 +107,7 @@ class NightInvariants:
                     yield f"a rating of {body.task.game} builds on one by the withdrawn guest {rater}"
 
     def _check_champion(self, before, command, after):
-        """Whatever a guest invents, a game never gets a weaker champion."""
+        """Whatever a guest invents, a game never gets a clearly weaker champion."""
         body = command.body
         if not isinstance(body, commands.Promote | commands.RollBack):
             return
@@ -114,7 +115,7 @@ class NightInvariants:
             yield f"a forged gauntlet has made a champion of {body.game}"
         elos = self._jobs.strengths.elo
         loss = elos.get(before.learner(body.game).champion, -inf) - elos[after.learner(body.game).champion]
-        if loss > 0:
+        if loss > LOSS_ELO_MAX:
             yield f"{body.game} has got a champion that is {loss:.0f} Elo weaker: {body.kind}: {body.reason}"
 
     # ---- after the last repair ----

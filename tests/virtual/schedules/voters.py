@@ -26,7 +26,7 @@ FAULTS = {
 }  # fmt: skip
 OTHER_ACTIONS = {"repair": 6, "change_setting": 5, "promote": 2}
 GAPS_S = {0.001: 20, 0.05: 20, 1.0: 30, 4.0: 29, 35.0: 1}  # weights; from within a commit to longer than a lease
-WRITE_TURNS = (3, 7)  # turns of all processes, within which a write travels to the leader and back
+WRITE_TURNS = (0, 3)  # turns of all processes, after which a follower would know that its write is committed
 ELECTION_S = 15.0
 AIM_S = 60.0  # the longest wait for the moment of a fault
 HEALING_S = 180.0  # for the invariants to hold after the last repair
@@ -88,22 +88,24 @@ class FaultSchedule(Schedule):
     def depose_deciding_leader(self, _name):
         """The leader is cut off when it has a job to assign, and returns as soon as it has a successor."""
         leader = self._recover()
-        self._request_selfplay(leader)
+        self._send(leader, "/admin/selfplay", {"board_type": "hex8", "num_players": 2, "num_games": 2}, None)
         self.run_until(lambda: any(job.status is JobStatus.QUEUED for job in self._active_jobs(leader)), AIM_S)
         self.rng.choice((self.isolate, self.pause))(leader)
         self._wait_for_successor(leader)
         self.repair(leader)
 
     def lose_commit_notice(self, _name):
-        """A follower is cut off while its write is on the way, so it cannot know the outcome, and must repeat it."""
+        """A follower is cut off as it reports the start of a job, so it cannot know the outcome, and must repeat it."""
         leader = self._recover()
-        follower = self.rng.choice(self.others(leader))
-        self._request_selfplay(follower)
-        turns = count(self.rng.randrange(*WRITE_TURNS), -1)
-        self.run_until(lambda: next(turns) <= 0, 1.0)
-        self.isolate(follower)
-        self.sleep(4.0)
-        self.repair(follower)
+        started = self.cluster.jobs.started
+        known_count = len(started)
+        if self.run_until(lambda: len(started) > known_count and started[-1].node != leader, AIM_S):
+            follower = started[-1].node
+            turns = count(self.rng.randrange(*WRITE_TURNS), -1)
+            self.run_until(lambda: next(turns) <= 0, 1.0)
+            self.isolate(follower)
+            self.sleep(4.0)
+            self.repair(follower)
 
     def crash_after_commit(self, _name):
         """The leader and the only other voter with a write crash. One returns, and meets the voter without it."""
@@ -169,10 +171,6 @@ class FaultSchedule(Schedule):
         net = self.cluster.jobs.register_net(local.folder, GAME, local.state.learner(GAME).champion)
         body = {"model_path": model_path_for_digest(net.sha256), "board_type": "hex8", "num_players": 2}
         self._send(name, "/admin/promote", {**body, "force": True, "reason": "scheduled"}, net.sha256)
-
-    def _request_selfplay(self, name):
-        """Unlike a change of a setting, this would have a second effect if it were applied twice."""
-        self._send(name, "/admin/selfplay", {"board_type": "hex8", "num_players": 2, "num_games": 2}, None)
 
     def _send(self, name, path, body, written):
         connection = self.cluster.connection(name, REQUEST_S)

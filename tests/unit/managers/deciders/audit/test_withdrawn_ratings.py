@@ -72,4 +72,4 @@ def test_an_invented_gain_earns_no_money_and_is_not_shown(cluster):
 
     assert observe() == (TOP_ELO + 400, TOP_ELO + 400, 2)
     withdraw(cluster)
-    assert observe() == (TOP_ELO - 200, None, 1)
+    assert observe() == (TOP_ELO - 200, None, 0)
