@@ -223,7 +223,7 @@ class FakeJob:
 
     async def gauntlet(self):
         strengths = self._jobs.strengths
-        lies = self._lies & {Lie.WINS}
+        lies = {Lie.WINS} if self._lies & INVENTED_ELO.keys() else set()
         with self._inventing(lies, self._task.candidate):
             result = strengths.results[strengths.gauntlet(self._task).result]
         rows = tuple(row.model_copy(update={"match": self._store_match(result, row)}) for row in result.rows)

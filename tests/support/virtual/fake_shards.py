@@ -22,7 +22,7 @@ class Lie(StrEnum):
     MOVES = "moves"  # its games replay, but its net did not play them
     RULES = "rules"  # its games do not replay
     WINS = "wins"  # in gauntlets, ratings and canaries
-    LOSSES = "losses"  # in ratings and canaries
+    LOSSES = "losses"  # in ratings and canaries; its gauntlets still pass every net
 
 
 @dataclass(frozen=True)

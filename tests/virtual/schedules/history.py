@@ -56,10 +56,11 @@ class History:
         if result.accepted:
             self._accepted_at.setdefault(key, result.seq)
         first_seq = self._accepted_at.get(key)
-        is_repeated = first_seq is not None and first_seq <= before.seq
-        if is_repeated and (result.seq != first_seq or not result.accepted):
-            if result.accepted or result.refusal.code is not RefusalCode.SUPERSEDED:
-                yield f"a command was applied twice: {command.body.kind}, first as number {first_seq}"
+        if first_seq is None or first_seq > before.seq:
+            return
+        is_right = result.seq == first_seq if result.accepted else result.refusal.code is RefusalCode.SUPERSEDED
+        if not is_right:
+            yield f"a command was applied twice: {command.body.kind}, first as number {first_seq}"
 
     def _check_fences(self, before, command, _after):
         body = command.body

@@ -180,13 +180,18 @@ class NightSchedule(Schedule):
     # ---- faults of guests ----
 
     def lie(self, _name):
-        """One guest per night, since two together may get a good net rolled back."""
-        guests = self.night.machines.running
-        if guests and not any(self.cluster.jobs.lies.values()):
-            guest = self.rng.choice(guests)
-            lies = {self.rng.choice((Lie.MOVES, Lie.RULES)), self.rng.choice((Lie.WINS, Lie.LOSSES))}
-            logger.info("=== %s invents %s", guest, sorted(lies))
-            self.cluster.jobs.lies[guest] |= lies
+        """A guest begins to lie during a test. It is the only one, since two may get a good net rolled back."""
+        jobs = self.cluster.jobs
+        kind = self.rng.choice(("gauntlet", "rating"))
+
+        def find_guest():
+            nodes = (job.node.name for job in jobs.running if job.request.kind == kind)
+            return next((name for name in nodes if name != OWNER), None)
+
+        if not any(jobs.lies.values()) and self.run_until(find_guest, AIM_S):
+            guest = find_guest()
+            jobs.lies[guest] |= {self.rng.choice((Lie.MOVES, Lie.RULES)), self.rng.choice((Lie.WINS, Lie.LOSSES))}
+            logger.info("=== %s invents %s", guest, sorted(jobs.lies[guest]))
 
     def withdraw(self, _name):
         self._recover_owner()
