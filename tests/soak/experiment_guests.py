@@ -20,6 +20,7 @@ OWNER = (
     f"games=[{GAME}]", "jobs.trained_by=invited", "jobs.judged_by=invited", "training.batch_size=32",
     "selfplay.bootstrap_games=100000",
 )  # fmt: skip
+GAMES_MIN = 300  # a trial keeps the window that it starts with, and the first games do not fill a batch
 REQUEST = {"variants": [{"learning_rate": 0.5}], "parent": "mine", "steps": 10, "seeds": 3, "games": 60, "sims": 0}
 
 
@@ -32,6 +33,10 @@ def start_guest(cluster, port_name):
     return guest
 
 
+def count_games(cluster):
+    return sum(game["games"] for game in cluster.request("owner").get("games", ()))
+
+
 def main(folder):
     folder.mkdir(parents=True)
     cluster = ProcessCluster(folder, ["owner", "first", "second"])
@@ -40,6 +45,7 @@ def main(folder):
         guests = {start_guest(cluster, name) for name in ("first", "second")}
         http = NodeHttp(f"http://127.0.0.1:{cluster.ports['owner']}")
         parent = NetClient(http).upload(expert_net_path(ConfigKey.parse(GAME)), name="mine")
+        wait_until(lambda: count_games(cluster) >= GAMES_MIN, "the guests' games", limit_s=900, poll_s=2)
         probe = {**REQUEST, "dry_run": True}
         wait_until(
             lambda: "plan" in cluster.request("owner", "POST", "/admin/experiments", probe), limit_s=900, poll_s=2
