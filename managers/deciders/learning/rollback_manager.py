@@ -102,7 +102,11 @@ class RollbackManager:
     def _unconfirmed_reason(self, state: ClusterState, learner: Learner, now: float) -> str:
         """Why the games that call for a rollback cannot be relied on yet; "" if they can."""
         trust = TrustPolicy.from_settings(self._settings)
-        if all(trust.refusal_reason(origin, "canary") for origin in state.guest_origins(learner.game)):
+        origins = state.guest_origins(learner.game)
+        guests_may_play = any(not trust.refusal_reason(origin, "canary") for origin in origins)
+        # The state forgets the origins of some former guests, and a restore those of all.
+        guests_have_played = any(games.node is not None and state.is_guest(games.node) for games in learner.job_games)
+        if not (guests_may_play or guests_have_played):
             return ""
         for guest, others in leave_one_guest_out(learner, state.is_guest):
             observations = collect_canary_observations(others)

@@ -40,6 +40,7 @@ class NightInvariants:
         self._disturbed_s = 0.0
         self._owner_seen_at = self._now()
         self._withdrawn_at_assignment = {}  # by job and node
+        self._checked_withdrawals = set()
         self._has_proof = False
         self._rentals = {}  # the ledger's latest entry for each machine
         self._restored_at = inf
@@ -80,6 +81,17 @@ class NightInvariants:
         if len(market.existing()) > machines_max:
             yield f"{len(market.existing())} machines are rented, but only {machines_max} are allowed"
         yield from self._check_unattended_machines(now)
+        if not is_disturbed and self._cluster.is_serving(OWNER):
+            yield from self._check_new_withdrawals()
+
+    def _check_new_withdrawals(self):
+        """A liar's ratings must be gone at once, not only when the champions have been rated again."""
+        liars = {guest for guest, lies in self._jobs.lies.items() if lies}
+        if self._withdrawn != self._checked_withdrawals and liars <= self._withdrawn:
+            self._checked_withdrawals = self._withdrawn
+            for game in self._night.summary()["games"]:
+                yield from self._check_strength(game)
+            yield from self._check_gains_that_earn_money()
 
     def _check_unattended_machines(self, now):
         process = self._cluster.processes.get(OWNER)

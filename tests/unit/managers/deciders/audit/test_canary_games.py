@@ -7,9 +7,10 @@ from managers.deciders.learning.rollback_manager import RollbackManager
 from managers.deciders.learning.shadow_tournament import ShadowTournament
 from managers.deciders.scheduling.node_selector import NodeSelector
 from managers.report.status_lists import render_wait_row
-from managers.state.commands import Complete, Enqueue, Fail, TakeRole
+from managers.state.commands import Complete, Enqueue, Fail, RemoveMember, TakeRole
 from managers.state.records.members import RENTER
 from managers.state.records.tasks import CanaryTask
+from p2p.backup.restore import build_new_cluster_state
 from tests.support.builders.cluster_state import GAME, A, B, StateBuilder, canary_outcome
 from tests.support.builders.settings import build_settings
 
@@ -62,6 +63,17 @@ def test_games_of_one_guest_cause_a_rollback_only_when_another_machine_confirms_
     assert (render_wait_row(wait).is_trouble, RENTED in wait.message, rolls_back(cluster)) == (True, True, False)
     plays(cluster, witness, LOST)
     assert rolls_back(cluster)
+
+
+@pytest.mark.parametrize("is_restored", [False, True])
+def test_a_guest_whose_origin_is_forgotten_still_needs_a_confirmation(is_restored):
+    cluster = reigning(RENTED)
+    plays(cluster, RENTED, LOST)
+    if is_restored:
+        cluster.state = build_new_cluster_state(cluster.state, "1" * 32)
+    else:
+        cluster.do(RemoveMember(node=RENTED))
+    assert not rolls_back(cluster)
 
 
 def test_a_guest_cannot_outweigh_an_honest_machine():
