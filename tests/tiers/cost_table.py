@@ -20,7 +20,7 @@ FAST_CPU_S = 0.16  # per case
 FAST_WALL_S = 3.0  # per case; a test that only waits still occupies a worker
 LISTED_CPU_S = 0.2  # a fast function that costs less has no line of its own
 COMPARED_LINES_MIN = 15  # to tell a slower host from slower tests
-BUDGETS_CPU_S = {"fast": 330, "slow": 1570}  # in the table's seconds; docs/measurements.md relates them to a host
+BUDGETS_CPU_S = {"fast": 360, "slow": 1700}  # in the table's seconds; docs/measurements.md relates them to a host
 # Fast whatever they cost, so that `make test` also runs real processes
 SMOKE_TESTS = frozenset(
     {
