@@ -20,5 +20,5 @@ class JumpProofClock:
         self._booted_at = datetime.now(UTC) - timedelta(seconds=seconds_since_boot())
 
     def now(self) -> datetime:
-        """Return the time. It does follow a clock that is set back, as when one that was ahead is corrected."""
+        """Return the time. It follows the machine's clock backward, so that a correction applies at once."""
         return min(datetime.now(UTC), self._booted_at + timedelta(seconds=seconds_since_boot()))

@@ -179,9 +179,8 @@ def test_a_slow_request_does_not_cut_a_follower_off_from_the_only_voter(monkeypa
         async with voters("v1") as group, following(group, replace(TIMING, wait_s=2 * DEADLINE_S)) as follower:
             await caught_up(follower, group)
             await until(lambda: group.at_once == 1)
-            VoterMonitor(
-                None, SimpleNamespace(engine=follower, state=follower.state), None, float
-            ).on_leader_unresponsive("v1")
+            consensus = SimpleNamespace(engine=follower, state=follower.state)
+            VoterMonitor(SimpleNamespace(name="follower"), consensus, None, float).on_leader_unresponsive("v1")
             await asyncio.sleep(0.01)
             assert not follower.write_problem
 
