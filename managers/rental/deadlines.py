@@ -8,7 +8,7 @@ from typing import Annotated
 
 from pydantic import Field
 
-from managers.rental.ledger import Ledger, Rental, RentalPhase
+from managers.rental.ledger import HOUR_S, Ledger, Rental, RentalPhase
 from managers.rental.ledger_updates import with_phase
 from managers.rental.limits import ALIVE, MINUTE_S, budget_runway_s, first_lifetime_s, order_runway_s
 from managers.rental.provider import MachineStatus
@@ -48,8 +48,25 @@ def next_deadline(ledger: Ledger, settings: RentalSettings) -> float:
     return ledger.charged_at + min(MINUTE_S * settings.lost_minutes + shutdown_margin_s(settings), affordable_s)
 
 
+def limit_renewal(ledger: Ledger, deadline: float) -> float:
+    """Return how far toward `deadline` a machine may be renewed, while others still have later deadlines.
+
+    Those were granted when fewer machines shared the budget, and they bind their money until the machines ask again.
+    """
+    left_dollars = ledger.unspent_dollars
+    other_rate = 0.0
+    for rental in ledger.rentals.values():
+        rate = rental.running_hourly_price + rental.traffic.dollars_per_hour
+        if rental.deadline is not None and rental.deadline > deadline:
+            left_dollars -= rate * (rental.deadline - ledger.charged_at) / HOUR_S
+        else:
+            other_rate += rate
+    return min(deadline, ledger.charged_at + HOUR_S * left_dollars / other_rate) if other_rate else deadline
+
+
 def postpone_deadlines(ledger: Ledger, deadline: float, now: float) -> Ledger:
     """Postpone the deadline of each machine that was just heard, if its provider has just accepted the API key."""
+    deadline = limit_renewal(ledger, deadline)
     renewed = (
         rental.model_copy(update={"deadline": deadline})
         for rental in ledger.rentals.values()

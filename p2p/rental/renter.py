@@ -416,7 +416,8 @@ class Renter:
         deadline = deadlines.current_deadline(rental, self._next_deadline)
         if rental.phase is RentalPhase.STARTING and deadlines.is_listed(self.ledger, rental):
             # Its node has joined since the last poll, which may not even have counted the machine's price.
-            deadline = deadlines.next_deadline(self.ledger, self._settings)
+            latest = deadlines.next_deadline(self.ledger, self._settings)
+            deadline = min(latest, max(deadline, deadlines.limit_renewal(self.ledger, latest)))
         if deadline != rental.deadline:  # only this brings one forward, since the machine had the later one
             self.ledger = self.ledger.with_rentals(rental.model_copy(update={"deadline": deadline}))
         return max(0.0, deadline - deadlines.shutdown_margin_s(self._settings) - self._clock())

@@ -27,6 +27,7 @@ OTHER_ACTIONS = {"repair": 9}
 GAPS_S = {1.0: 20, 10.0: 35, 30.0: 35, 90.0: 8, 240.0: 2}  # weights; up to more than `rental.lost_minutes`
 FAULTS_S = 540.0
 RESTORE_SHARE = 0.2
+BACKUP_ATTEMPTS = 3
 AIM_S = 120.0  # the longest wait for the moment of a fault
 HEALING_S = 420.0  # for the invariants to hold after the last repair; audits take some minutes
 SMALL_BUDGET_DOLLARS = (0.25, 0.45)  # runs out within the night
@@ -206,8 +207,15 @@ class NightSchedule(Schedule):
 
     def _back_up_and_restore(self):
         backup = self.cluster.folder / "backup"
-        self.night.command("backup", backup)
-        expected = self.invariants.describe_owner()
+        for attempts_left in reversed(range(BACKUP_ATTEMPTS)):
+            expected = self.invariants.describe_owner()
+            try:
+                self.night.command("backup", backup)
+                break
+            except AssertionError as error:  # just after an order, or while a new champion is being fetched
+                if not attempts_left or "try again in a minute" not in str(error):
+                    raise
+                self.sleep(60)
         self.cluster.destroy(OWNER)
         self.night.command("restore", backup)
         self.start_node(OWNER)

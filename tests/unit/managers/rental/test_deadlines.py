@@ -162,3 +162,11 @@ def test_machines_without_a_renter_are_critical(fields, after_s, has_no_renter, 
     conditions = list(find_unwatched_machines(ledger, NOW + after_s, has_no_renter=has_no_renter))
     found = [(condition.severity, detail in condition.detail) for condition in conditions]
     assert found == ([] if detail is None else [("critical", True)])
+
+
+def test_a_new_machine_is_renewed_only_with_the_money_that_an_earlier_deadline_has_left():
+    early = build_running(name="rr-0123abcd-bb", deadline=NOW + 1800)
+    ledger = build_ledger(build_running(deadline=NOW + 60), early, past_dollars=9.7)
+    renewed = deadlines.postpone_deadlines(ledger, deadlines.next_deadline(ledger, SETTINGS), NOW)
+    committed_dollars = sum(0.5 * (rental.deadline - NOW) / HOUR for rental in renewed.rentals.values())
+    assert committed_dollars == pytest.approx(0.3)
