@@ -94,4 +94,6 @@ BUGS = {  # what is replaced, by what, and the seed from which on it is looked f
 def test_planted_bugs_are_found(bug, monkeypatch):
     owner, name, wrong, first = BUGS[bug]
     monkeypatch.setattr(owner, name, wrong)
+    if name == "budget_runway_s":  # a second check of the budget would hide this bug
+        monkeypatch.setattr(deadlines, "limit_renewal", lambda _, deadline: deadline)
     assert any(attempt(seed, TROUBLE) for seed in range(first, first + TRIES))
