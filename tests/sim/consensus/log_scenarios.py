@@ -76,6 +76,13 @@ def live(disk: FaultyDisk, ledger: WriteLedger, rng: random.Random, turns: int) 
 
 def append(log: DurableLog, ledger: WriteLedger, rng: random.Random) -> bool:
     """Append new records and write down what came of it; False when the log takes nothing more."""
+    if log._awaits_space:  # once it has cut off the write that met a full disk, that write must never come back
+        try:
+            log._check_usable()
+        except StorageError:
+            return False
+        ledger.refused.update(ledger.in_flight)
+        ledger.in_flight = []
     if log._unusable_reason:
         try:
             log.append([b"more"])
@@ -88,7 +95,7 @@ def append(log: DurableLog, ledger: WriteLedger, rng: random.Random) -> bool:
         log.append(bodies)
     except StorageError:
         if log._unusable_reason:
-            return False
+            return log._awaits_space
         ledger.refused.update(bodies)
     else:
         ledger.acknowledged += bodies

@@ -44,6 +44,7 @@ class StubNode:
         self._cluster, self.name, self.session = cluster, name, session
         self.silent_nodes: dict[str, str] = {}
         self.local = self
+        self.check_clock = None
         self.duties = DutyRegistry(ConditionRegistry(self.clock), self.clock, name)
         vars(self).update(more)
 
