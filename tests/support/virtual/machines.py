@@ -139,6 +139,7 @@ def install_machines(patch, scheduler):
     rebind(patch, replacements)
     patch.setattr(socket.socket, "__init__", open_owned_socket)
     patch.setattr("p2p.node.orchestrator.StateManager", InlineStateManager)
+    patch.setattr("managers.log.local_consensus.ThreadPoolExecutor", InlineExecutor)
     patch.setattr("managers.files.shard_table.ThreadPoolExecutor", InlineExecutor)
     patch.setattr("p2p.transport.server.local_proxy._find_running_proxies", lambda *_: ())
     patch.setattr(CpuUtilizationMeter, "busy_percent", lambda _: 50.0)
