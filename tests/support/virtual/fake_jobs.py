@@ -51,7 +51,6 @@ class Pace:
 class StartedJob:
     name: str
     node: str
-    kind: str
     producers: set[str] = field(default_factory=set)  # of the shards that a training run can read
 
 
@@ -144,7 +143,7 @@ class FakeJob:
         active = node.jobs.running.get(request.name.partition(PROCESS_SEPARATOR)[0])
         self._task = active and active.job.task  # None for work that a node does on its own
         self._lies = jobs.lies[node.name]
-        self._record = StartedJob(request.name, node.name, request.kind)
+        self._record = StartedJob(request.name, node.name)
         if request.kind == "training":
             self._record.producers.update(shard.node for data in self._spec.data for shard in jobs.shards.find_in(data))
         self._work = asyncio.create_task(self._run())
