@@ -2,8 +2,8 @@
 
     python -m benchmarks.bundled_nets 'FOLDER/{game}.pth' expert-v3 RESULTS.jsonl [GAME ...]
 
-A net plays its predecessor from the opening book, and from the empty board with the variety that people meet. Both nets
-also play an unrelated opponent from the same openings, because a net can learn to beat just its ancestor.
+A net plays its predecessor from the opening book, and from the empty board with the variety that people meet.
+A net can learn to beat just its ancestor, so judge it with benchmarks/strangers.py too.
 With more than two players, the opponents search in larger batches, so `cpu_ratio` is above 1 even for equal nets.
 
 Finished chunks are kept in RESULTS by the digests of the players, so the command resumes, and a net gets no second try.
@@ -17,11 +17,10 @@ from pathlib import Path
 from zlib import crc32
 
 import numpy as np
-from scipy.stats import sem
 
 from benchmarks.equal_time import MeteredPlayer
 from benchmarks.ladder import SMALL_BOARDS
-from ringrift_core.evaluation.confidence_intervals import Z, block_win_rate_interval
+from ringrift_core.evaluation.confidence_intervals import block_win_rate_interval
 from ringrift_core.evaluation.gate.gauntlet import CHUNK_GAMES
 from ringrift_core.evaluation.matches.runner import play_match
 from ringrift_core.evaluation.openings import Opening, choose_openings
@@ -33,8 +32,6 @@ SEED = 9300
 SMALL_BOARD_GAMES = 400
 LARGE_BOARD_GAMES = 100
 EMPTY_BOARD_SHARE = 0.3  # of those games
-UNRELATED_OPPONENT = "heuristic:64"
-HANDICAP = 4  # divides the nets' simulations against it; at full strength both would win nearly all games
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,22 +96,6 @@ def measure_gain(key: ConfigKey, nets: Sequence[str], games: int, sims: int, log
     }
 
 
-def measure_unrelated(key: ConfigKey, nets: Sequence[str], games: int, sims: int, log: Path) -> dict[str, object]:
-    """Play both nets against the unrelated opponent, and compare them opening by opening."""
-    openings, _ = choose_openings(key, games, SEED + 1)
-    shares = []
-    for net in nets:
-        chunks = play_missing(key, [f"{net}:{max(1, sims // HANDICAP)}", UNRELATED_OPPONENT], openings, log)
-        shares.append(np.concatenate([chunk.wins for chunk in chunks]).mean(axis=1))
-    differences = shares[0] - shares[1]
-    return {
-        "games": len(openings) * key.players,
-        "shares": [round(share.mean(), 3) for share in shares],
-        "difference": round(differences.mean(), 3),
-        "margin": round(Z * sem(differences), 3),
-    }
-
-
 def measure_seats(key: ConfigKey, nets: Sequence[str], games: int, sims: int, log: Path) -> dict[str, object]:
     """Play the new net against its predecessor, from the empty board."""
     openings = [Opening(number, ()) for number in range(max(1, round(EMPTY_BOARD_SHARE * games / key.players)))]
@@ -126,7 +107,7 @@ def measure_seats(key: ConfigKey, nets: Sequence[str], games: int, sims: int, lo
     }
 
 
-MEASURES = {"gain": measure_gain, "unrelated": measure_unrelated, "seats": measure_seats}
+MEASURES = {"gain": measure_gain, "seats": measure_seats}
 
 
 def main() -> None:

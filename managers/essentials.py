@@ -8,7 +8,7 @@ whether a ledger is recent enough.
 from collections.abc import Collection
 from dataclasses import dataclass
 
-from managers.deciders.audit.withdrawn_ratings import without_withdrawn_ratings
+from managers.deciders.audit.valid_ratings import with_valid_ratings
 from managers.deciders.learning.rating_scheduler import choose_links
 from managers.rental.ledger import Ledger
 from managers.state.cluster_state import ClusterState
@@ -30,7 +30,7 @@ class EssentialNet:
 def essential_nets(state: ClusterState) -> dict[str, EssentialNet]:
     """The nets that must survive, by digest."""
     nets: dict[str, EssentialNet] = {}
-    for game, learner in without_withdrawn_ratings(state).learners.items():
+    for game, learner in with_valid_ratings(state).learners.items():
         roles = {link.sha256: "a reference net for the ratings" for link in choose_links(learner)}
         roles |= dict.fromkeys(learner.anchor_nets(ANCHORS), "a recent champion")
         roles |= {net.sha256: f"the named net {net.name!r}" for net in learner.nets.values() if net.name}

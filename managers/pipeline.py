@@ -20,7 +20,7 @@ from managers.audit.gauntlet_verifier import GauntletVerifier
 from managers.cluster.download_reports import ChampionInstallReports
 from managers.cluster.learning_watchdog import LearningWatchdog, LearningWatchdogInputs
 from managers.cluster.self_description import build_join_command
-from managers.deciders.audit.withdrawn_ratings import without_withdrawn_ratings
+from managers.deciders.audit.valid_ratings import with_valid_ratings
 from managers.deciders.decider_set import DeciderSet
 from managers.deciders.decision import Decision, wait_condition
 from managers.deciders.learning.gpu_runs import has_usable_gpu
@@ -361,7 +361,7 @@ class Pipeline:
         if not self.node.is_leader:
             self.node.status.waits.pop(name, None)
             return
-        state = replace_lost_nets(without_withdrawn_ratings(self.node.state), self.files.lost)
+        state = replace_lost_nets(with_valid_ratings(self.node.state), self.files.lost)
         now = self.node.clock()
         decision = await asyncio.to_thread(decide, state, now) if in_thread else decide(state, now)
         await self._propose_decision(name, self.node.leader_proposer(name), decision)
@@ -520,7 +520,7 @@ class Pipeline:
             self._weights = weights
 
     async def _install_champions(self) -> None:
-        state = without_withdrawn_ratings(self.node.state)
+        state = with_valid_ratings(self.node.state)
         now = self.node.clock()
         champions = [
             (learner.game, learner.current_reign, learner.blocked, learner.rollbacks)

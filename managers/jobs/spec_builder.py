@@ -1,6 +1,7 @@
 """Makes the spec for a job's child process from its task: digests become paths on this node."""
 
 from contextlib import suppress
+from pathlib import Path
 from typing import Literal
 
 from managers.deciders.learning.young_loop import needs_fast_feedback
@@ -231,8 +232,16 @@ def _build_rating_spec(task: RatingTask, folder: NodeFolder, name: str) -> spec.
     links = (
         spec.RatedNetSpec(net=folder.net(link.sha256), **link.model_dump(exclude={"sha256"})) for link in task.links
     )
+    baselines = (
+        spec.BaselineSpec(
+            net=Path(task.bundled) if baseline.sha256 is None else folder.net(baseline.sha256),
+            **baseline.model_dump(exclude={"sha256"}),
+        )
+        for baseline in task.baselines
+    )
     return spec.RatingSpec(
-        **task.model_dump(exclude={"model", "links"}),
+        **task.model_dump(exclude={"model", "links", "baselines"}),
+        baselines=tuple(baselines),
         model=folder.net(task.model),
         links=tuple(links),
         out=folder.results(task.game),

@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Iterable
 
 from managers.rental.cluster_view import ClusterView
-from managers.rental.gain_tracking import count_earned_machines
+from managers.rental.gain_tracking import count_allowed_machines, hourly_dollars_max
 from managers.rental.ledger import HOUR_S, Ledger, Rental, RentalPhase
 from managers.rental.ledger_updates import FORGIVEN_S, host_key
 from managers.rental.limits import budget_runway_s, exceeds_limit, order_runway_s
@@ -19,7 +19,7 @@ from managers.rental.provider import MachineOffer
 from managers.rental.traffic_costs import TrafficCostMeter
 from managers.rental.useful_machines import PROBES
 from ringrift_core.backoff import backoff_s
-from ringrift_core.config.rental_section import MachineRequest, RentalPlan, RentalSettings
+from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 
 LISTED_S = 180.0  # renting needs a machine list at most this old, plus the time for two listings
 CLOSED_S = 600.0  # pause before retrying a provider that needs a person to act
@@ -81,7 +81,7 @@ class AutoScaler:
             message = pause
         elif count >= plan.max_nodes:
             message = f"limit reached: {count} machines are rented (maximum {plan.max_nodes})"
-        elif count >= useful == count_earned_machines(ledger, cluster):
+        elif count >= useful == count_allowed_machines(ledger, cluster):
             proof_hold = explain_plan_hold(ledger, self._settings)
             message = proof_hold or f"more than {useful} machines are rented only after a measured gain in strength"
         elif count >= useful:
@@ -119,7 +119,7 @@ class AutoScaler:
         for choice in rank_offers(ledger, choices):
             available = count if choice.offer.is_pool else 1
             for _ in range(min(count - len(selected), available)):
-                message = _offer_rejection(ledger, choice, now) or self._plan_violation(ledger.plan, totals, choice)
+                message = _offer_rejection(ledger, choice, now) or self._plan_violation(ledger, totals, choice)
                 if message:
                     reason = reason or message
                     break
@@ -140,7 +140,8 @@ class AutoScaler:
         """Why an offer is not taken; "" if it may be."""
         return self.best_offer(ledger, [MatchedOffer(request, offer)], now)[1]
 
-    def _plan_violation(self, plan: RentalPlan, totals: _PlanUsageTotals, choice: MatchedOffer) -> str:
+    def _plan_violation(self, ledger: Ledger, totals: _PlanUsageTotals, choice: MatchedOffer) -> str:
+        plan = ledger.plan
         request = choice.request
         meter = TrafficCostMeter.start(choice.offer.traffic_price, 0.0)
         rate = totals.rate + choice.offer.dollars_per_hour
@@ -150,6 +151,8 @@ class AutoScaler:
                 f"the total cost would be {rate:.2f} dollars per hour (maximum {plan.max_dollars_per_hour:g}); "
                 "raise rental.max_dollars_per_hour to rent more"
             )
+        if exceeds_limit(rate, rate_max := hourly_dollars_max(ledger, totals.machines.total() + 1)):
+            return f"this rental spends at most {rate_max:.2f} dollars per hour, a tenth of its allowance"
         if request.max_nodes is not None and entry_count >= request.max_nodes:
             return f"{entry_count} machines of this kind are rented (maximum {request.max_nodes})"
 
@@ -163,8 +166,8 @@ class AutoScaler:
 def count_useful_machines(ledger: Ledger, cluster: ClusterView) -> int:
     """How many of the plan's machines the cluster can use now."""
     wanted = ledger.plan.max_nodes if cluster.work else 0
-    if (earned := count_earned_machines(ledger, cluster)) is not None:
-        wanted = min(wanted, earned)
+    if (allowed := count_allowed_machines(ledger, cluster)) is not None:
+        wanted = min(wanted, allowed)
     return wanted if cluster.useful_machines is None else min(wanted, cluster.useful_machines)
 
 

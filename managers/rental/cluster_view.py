@@ -25,9 +25,8 @@ class RentedNodeActivity:
 class GameProgress:
     """Whether a game is getting stronger. Times are unix seconds, and 0 if there is no such event."""
 
-    gain_times: tuple[float, ...] = ()  # the promotions of nets trained here whose gain is confirmed
-    rated_champions: int = 0  # each rating may show a gain by chance
-    failed_tests: float = 0.0  # the length of the present plateau
+    gain_times: tuple[float, ...] = ()  # the promotions of nets trained here that are gains
+    untested_since: float = 0.0  # when the oldest net was trained that is newer than every finished test
     stalled_since: float = 0.0  # the nets since then have failed enough tests for a pause
     failed_at: float = 0.0  # the latest failure of a kind of job that keeps failing
     failure: str = ""  # which jobs those are, and their error

@@ -1,211 +1,123 @@
-"""Sizes the fleet by measured gains in strength, pauses games without them, and ends renting. Pure.
+"""The spending rule: sizes the fleet by the gains in strength, pauses games without them, and ends renting. Pure.
 
-Each gain lets the fleet grow, and renews the *stake*: the money that may be spent on the next gain. As the stake runs
-out, the fleet shrinks to two machines, and failed tests then end the rental (docs/design/rental.md).
+`describe_spending_rule` states the rule, and docs/design/rental.md gives its reasons.
 """
 
 from collections.abc import Mapping
-from dataclasses import replace
+from math import inf
 
-from managers.deciders.scheduling.training_limits import GPUS_PER_TRAINER
 from managers.rental.cluster_view import ClusterView, GameProgress
-from managers.rental.ledger import HOUR_S, GainTracking, Ledger, RentalEndCause, RentalPhase
-from managers.rental.useful_machines import PROBES
+from managers.rental.ledger import HOUR_S, GainTracking, Ledger, RentalEndCause
 
-FLEET_GROWTH = 4  # each gain multiplies the machines that a game earns by this, and each failed test divides them
-# The stake is the largest of these three.
-STAKE_DOLLARS = 8.0
-STAKE_BUDGET_SHARE = 0.04
-STAKE_SPENT_SHARE = 0.25
-CHANCE_GAIN_SHARE = 0.1  # twice the share of ratings that show a gain where there is none
-GAINING_TESTS = 2  # a game that has gained counts as gaining until it fails this many tests
-GAINING_STAKES = 2  # the fleet may use this many stakes while most games are gaining
-# A start costs an installation and idle minutes, so the fleet grows only if there is money for this much time.
-MACHINE_TIME_MIN_S = 1.75 * HOUR_S
-RUNWAY_MIN_S = 600.0  # the fleet shrinks so that the rest of the stake lasts this long, which covers draining
-TEST_RESERVE_DOLLARS = 4.0  # this part of the stake is kept for the last two machines, which wait for the slowest tests
-# Tests may never decide, for example if none is played. Renting then ends after both of these without a gain.
-UNDECIDED_STAKES = 2
-UNDECIDED_S = 3 * HOUR_S
+FIRST_MACHINES = 2  # one trains while the other plays, and each can test the other's nets
+FIRST_GAIN_H = 10
+NEXT_GAIN_H = 3  # a game counts as gaining for this long, and pending tests get at most as long again
+SPENDING_H = 10  # a full fleet spends the allowance in one night
+MACHINES_PER_GAME = 16  # about the most that was measured to speed up one trainer
 
 
-def follow_gains(ledger: Ledger, cluster: ClusterView, now: float) -> Ledger:
-    """Update the machines that gains have earned and the paused games. End renting if no game is worth more money."""
-    if cluster.progress is None:
-        return ledger.model_copy(update={"gains": None})
-    if ledger.end is not None or ledger.end_all_at or not ledger.rentals:
-        return ledger
-
-    tracking = ledger.gains
-    terms = (ledger.plan.budget_dollars, cluster.settings_revision)
-    if tracking is None or (tracking.budget_dollars, tracking.settings_revision) != terms:
-        if not _count_working(ledger):
-            return ledger
-        tracking = _start_tracking(ledger, cluster, now)
-
-    games = _drop_chance_gains(cluster.progress)
-    paused_games = tuple(game for game, progress in games.items() if _is_paused(progress, tracking))
-    tracking = tracking.model_copy(update={"paused_games": paused_games})
-    tracking = _renew_stake(tracking, ledger, games, now)
-    tracking = _grow_fleet(tracking, ledger, games)
-    tracking = _shrink_fleet(tracking, ledger, games)
-    return _end_if_futile(ledger.model_copy(update={"gains": tracking}), tracking, games, now)
-
-
-def count_earned_machines(ledger: Ledger, cluster: ClusterView) -> int | None:
-    """Return how many machines the gains so far justify, or None if gains do not limit them."""
-    if cluster.progress is None or not ledger.plan.budget_dollars:
-        return None
-    return max(PROBES, _count_working(ledger)) if ledger.gains is None else ledger.gains.machines
-
-
-def _start_tracking(ledger: Ledger, cluster: ClusterView, now: float) -> GainTracking:
-    return GainTracking(
-        since=now,
-        budget_dollars=ledger.plan.budget_dollars,
-        settings_revision=cluster.settings_revision,
-        start_dollars=ledger.spent_dollars,
-        renewed_at=now,
-        renewed_dollars=ledger.spent_dollars,
-        machines=max(PROBES, _count_working(ledger)),
+def describe_spending_rule(allowance_dollars: float, first_dollars_per_hour: float) -> str:
+    """State the rule with its amounts. `first_dollars_per_hour` is the price of the first machines."""
+    return (
+        f"two machines until the first gain, for at most {FIRST_GAIN_H} hours (about "
+        f"{min(allowance_dollars, FIRST_GAIN_H * first_dollars_per_hour):.2f} dollars). Then "
+        f"{allowance_dollars / SPENDING_H:.2f} dollars per hour, for at least two machines and at most "
+        f"{MACHINES_PER_GAME} per gaining game, within the plan's limits. After {NEXT_GAIN_H} hours without a gain, "
+        "two machines finish the pending tests, and renting ends unless those show one"
     )
 
 
-def _drop_chance_gains(games: Mapping[str, GameProgress]) -> Mapping[str, GameProgress]:
-    """Ignore a game's only gain while gains are so rare among all champions that noisy ratings explain them."""
-    gain_count = sum(len(progress.gain_times) for progress in games.values())
-    rated_count = sum(progress.rated_champions for progress in games.values())
-    if gain_count >= CHANCE_GAIN_SHARE * rated_count:
-        return games
-    return {
-        game: replace(progress, gain_times=()) if len(progress.gain_times) == 1 else progress
-        for game, progress in games.items()
-    }
+def follow_gains(ledger: Ledger, cluster: ClusterView, now: float) -> Ledger:
+    """Update the allowed machines and the paused games. End renting if no game is worth more money."""
+    games = cluster.progress
+    if games is None:
+        return ledger.model_copy(update={"gains": None})
+    has_begun = ledger.gains is not None or ledger.rentals
+    if ledger.end is not None or ledger.end_all_at or not has_begun:
+        return ledger
+
+    # A new budget or changed settings give every game a new chance.
+    tracking = ledger.gains
+    terms = (ledger.plan.budget_dollars, cluster.settings_revision)
+    if tracking is None or (tracking.budget_dollars, tracking.settings_revision) != terms:
+        tracking = begin_tracking(ledger, cluster.settings_revision, now)
+    tracking = _record_gains(tracking, ledger, games, now)
+
+    gaining_count = sum(now - at < NEXT_GAIN_H * HOUR_S for at in tracking.gained_at.values())
+    failing = {game for game, progress in games.items() if progress.failed_at > tracking.since}
+    stalled = {game for game, progress in games.items() if progress.stalled_since > tracking.since}
+
+    # A stalled game may still recover, so it gives up its machines only to a game that is gaining.
+    paused = failing | stalled if gaining_count and games.keys() - failing - stalled else failing
+    machines = max(FIRST_MACHINES, MACHINES_PER_GAME * gaining_count)
+    tracking = tracking.model_copy(update={"machines": machines, "paused_games": tuple(sorted(paused))})
+    ledger = ledger.model_copy(update={"gains": tracking})
+
+    if not ledger.rentals:
+        return ledger
+    if failing and games.keys() <= failing | stalled:
+        return ledger.with_end(RentalEndCause.LEARNING_BROKEN, games[min(failing)].failure, now)
+    reason = _explain_end(tracking, games, now)
+    return ledger.with_end(RentalEndCause.NO_GAINS, reason, now) if reason else ledger
 
 
-def _is_paused(progress: GameProgress, tracking: GainTracking) -> bool:
-    return max(progress.stalled_since, progress.failed_at) > tracking.since
+def count_allowed_machines(ledger: Ledger, cluster: ClusterView) -> int | None:
+    """Return how many machines the gains so far justify, or None if gains do not limit them."""
+    if cluster.progress is None or not ledger.plan.budget_dollars:
+        return None
+    return FIRST_MACHINES if ledger.gains is None else ledger.gains.machines
 
 
-def _renew_stake(tracking: GainTracking, ledger: Ledger, games: Mapping[str, GameProgress], now: float) -> GainTracking:
-    """Let the stake begin at the promotion that brought the latest gain."""
-    promoted_at = max((progress.gained_at for progress in games.values()), default=0.0)
-    if not tracking.renewed_at < promoted_at <= now:
-        return tracking
+def hourly_dollars_max(ledger: Ledger, machines: int) -> float:
+    """Return the most that this many machines may cost together, without traffic."""
+    tracking = ledger.gains
+    if tracking is None or machines <= FIRST_MACHINES:
+        return inf
+    return (tracking.budget_dollars - tracking.start_dollars) / SPENDING_H
 
-    # Interpolate what had been spent at that time.
-    elapsed_share = (promoted_at - tracking.renewed_at) / (now - tracking.renewed_at)
-    dollars = tracking.renewed_dollars + elapsed_share * (ledger.spent_dollars - tracking.renewed_dollars)
 
-    # Keep as much of the unwatched time as may lie after the promotion.
-    unwatched_s = min(tracking.unwatched_s, now - promoted_at)
-    unwatched_dollars = tracking.unwatched_dollars * unwatched_s / tracking.unwatched_s if unwatched_s else 0.0
-    changes = {
-        "renewed_at": promoted_at,
-        "renewed_dollars": dollars,
-        "unwatched_s": unwatched_s,
-        "unwatched_dollars": min(unwatched_dollars, ledger.spent_dollars - dollars),
-    }
+def begin_tracking(ledger: Ledger, settings_revision: int, now: float) -> GainTracking:
+    """Begin to wait for a gain. A rental that is under way keeps its gains, and its allowance unless that is new."""
+    before = ledger.gains
+    start_dollars = ledger.spent_dollars
+    if before is not None and before.budget_dollars == ledger.plan.budget_dollars:
+        start_dollars = before.start_dollars
+    return GainTracking(
+        since=now,
+        budget_dollars=ledger.plan.budget_dollars,
+        settings_revision=settings_revision,
+        start_dollars=start_dollars,
+        renewed_at=now,
+        renewed_dollars=ledger.spent_dollars,
+        machines=FIRST_MACHINES,
+        gained_at={} if before is None else before.gained_at,
+    )
+
+
+def _record_gains(
+    tracking: GainTracking, ledger: Ledger, games: Mapping[str, GameProgress], now: float
+) -> GainTracking:
+    """Take each game's latest gain from the verdicts. One that was rolled back or withdrawn no longer counts."""
+    gained_at = {game: at for game, at in tracking.gained_at.items() if at <= tracking.since}
+    gained_at |= {game: progress.gained_at for game, progress in games.items() if progress.gained_at > tracking.since}
+    renewed_at = max([tracking.since, *gained_at.values()])
+    changes: dict[str, object] = {"gained_at": gained_at, "renewed_at": renewed_at}
+    if renewed_at > tracking.renewed_at:
+        changes["renewed_dollars"] = ledger.spent_dollars
+        changes["unwatched_s"] = min(tracking.unwatched_s, max(0.0, now - renewed_at))
     return tracking.model_copy(update=changes)
 
 
-def _grow_fleet(tracking: GainTracking, ledger: Ledger, games: Mapping[str, GameProgress]) -> GainTracking:
-    """Allow more machines if a game has gained since the last call."""
-    gained_at = {game: progress.gained_at for game, progress in games.items() if _count_gains(progress, tracking)}
-    if gained_at == tracking.gained_at:
-        return tracking
+def _explain_end(tracking: GainTracking, games: Mapping[str, GameProgress], now: float) -> str:
+    """Return why renting ends for lack of gains, or "" if it continues."""
+    wait_h = NEXT_GAIN_H if tracking.gained_at else FIRST_GAIN_H
+    due_at = tracking.renewed_at + tracking.unwatched_s + wait_h * HOUR_S
+    if now < due_at:
+        return ""
+    if not tracking.gained_at:
+        return f"the nets are not getting stronger: no game has gained in {wait_h} hours"
 
-    unpaused = (progress for game, progress in games.items() if game not in tracking.paused_games)
-    earned = PROBES + sum(_count_game_machines(progress, tracking) for progress in unpaused)
-
-    if _are_most_gaining(games, tracking):
-        # More gains are likely, so expect the rental to spend as much again.
-        expected_dollars = tracking.renewed_dollars - tracking.start_dollars + _stake_dollars(tracking)
-    else:
-        expected_dollars = _spare_dollars(tracking, ledger, stakes=1)
-    affordable = _count_affordable(ledger, expected_dollars, MACHINE_TIME_MIN_S)
-    machines = max(tracking.machines, min(earned, affordable))
-    return tracking.model_copy(update={"gained_at": gained_at, "machines": machines})
-
-
-def _count_gains(progress: GameProgress, tracking: GainTracking) -> int:
-    return sum(at > tracking.since for at in progress.gain_times)
-
-
-def _are_most_gaining(games: Mapping[str, GameProgress], tracking: GainTracking) -> bool:
-    games_with_gains = (progress for progress in games.values() if _count_gains(progress, tracking))
-    gaining_count = sum(progress.failed_tests < GAINING_TESTS for progress in games_with_gains)
-    return gaining_count > len(games) / 2
-
-
-def _count_game_machines(progress: GameProgress, tracking: GainTracking) -> int:
-    """Return the machines that a game has earned, beginning with one for its first gain."""
-    growth_steps = _count_gains(progress, tracking) - 1 - progress.failed_tests
-    return int(min(GPUS_PER_TRAINER, FLEET_GROWTH**growth_steps))
-
-
-def _shrink_fleet(tracking: GainTracking, ledger: Ledger, games: Mapping[str, GameProgress]) -> GainTracking:
-    """Keep only the machines that the rest of the stake can pay for."""
-    # While most games are gaining, a long wait means that tests are slow. Released machines would be ordered again.
-    stakes = GAINING_STAKES if _are_most_gaining(games, tracking) else 1
-    affordable = _count_affordable(ledger, _spare_dollars(tracking, ledger, stakes), RUNWAY_MIN_S)
-    machines = max(PROBES, min(tracking.machines, affordable))
-    return tracking.model_copy(update={"machines": machines})
-
-
-def _end_if_futile(ledger: Ledger, tracking: GainTracking, games: Mapping[str, GameProgress], now: float) -> Ledger:
-    if games and len(tracking.paused_games) == len(games):
-        failures = [progress.failure for progress in games.values() if progress.failed_at > tracking.since]
-        if failures:
-            return ledger.with_end(RentalEndCause.LEARNING_BROKEN, failures[0], now)
-        reason = "the nets are not getting stronger: repeated tests have shown no gain in any game"
-        return ledger.with_end(RentalEndCause.NO_GAINS, reason, now)
-
-    used_dollars = _used_dollars(tracking, ledger)
-    used_stakes = used_dollars / _stake_dollars(tracking)
-    if used_stakes >= 1 and _have_all_failed(games, tracking):
-        reason = (
-            f"the nets are not getting stronger: the last {used_dollars:.2f} dollars have bought no gain, "
-            "and tests have failed in every game"
-        )
-    elif used_stakes >= UNDECIDED_STAKES and now - tracking.renewed_at - tracking.unwatched_s >= UNDECIDED_S:
-        reason = f"the last {used_dollars:.2f} dollars have bought no measured gain, and the tests are inconclusive"
-    else:
-        return ledger
-    return ledger.with_end(RentalEndCause.NO_GAINS, reason, now)
-
-
-def _have_all_failed(games: Mapping[str, GameProgress], tracking: GainTracking) -> bool:
-    """Whether one game has stalled, and every game that is not paused has failed a test since its last progress.
-
-    A test on a large board can take hours, so waiting until those games stall too would cost several stakes.
-    """
-    has_stalled = any(progress.stalled_since > tracking.since for progress in games.values())
-    unpaused = (progress for game, progress in games.items() if game not in tracking.paused_games)
-    return has_stalled and all(progress.failed_tests >= 1 for progress in unpaused)
-
-
-def _stake_dollars(tracking: GainTracking) -> float:
-    budget_dollars = tracking.budget_dollars - tracking.start_dollars
-    spent_dollars = tracking.renewed_dollars - tracking.start_dollars
-    return max(STAKE_DOLLARS, STAKE_BUDGET_SHARE * budget_dollars, STAKE_SPENT_SHARE * spent_dollars)
-
-
-def _spare_dollars(tracking: GainTracking, ledger: Ledger, stakes: int) -> float:
-    """Return what is left of this many stakes, without the reserve for tests."""
-    return stakes * _stake_dollars(tracking) - _used_dollars(tracking, ledger) - TEST_RESERVE_DOLLARS
-
-
-def _used_dollars(tracking: GainTracking, ledger: Ledger) -> float:
-    """Return what was spent on learning since the latest gain."""
-    return ledger.spent_dollars - tracking.renewed_dollars - tracking.unwatched_dollars
-
-
-def _count_affordable(ledger: Ledger, dollars: float, duration_s: float) -> int:
-    """Return how many machines like the rented ones this money pays for during this time."""
-    hourly_price = ledger.running_hourly_price / len(ledger.rentals)
-    return int(dollars / hourly_price * HOUR_S / duration_s) if hourly_price else ledger.plan.max_nodes
-
-
-def _count_working(ledger: Ledger) -> int:
-    return sum(rental.phase is RentalPhase.JOINED for rental in ledger.rentals.values())
+    has_pending_test = any(0 < progress.untested_since < due_at for progress in games.values())
+    if has_pending_test and now < due_at + NEXT_GAIN_H * HOUR_S:
+        return ""
+    return f"the nets have stopped getting stronger: no game has gained for over {wait_h} hours"

@@ -203,20 +203,19 @@ class BudgetAllowance(StateRecord):
 
 
 class GainTracking(StateRecord):
-    """What the present budget has gained with the present settings; gain_tracking.py updates it."""
+    """What a rental has gained; gain_tracking.py updates it."""
 
-    since: Time  # earlier gains, tests and failures do not count
+    since: Time  # when the present budget and settings took effect; earlier tests and failures do not count
     budget_dollars: Dollars
     settings_revision: Count
-    start_dollars: Dollars  # the total spending at `since`
-    renewed_at: Time  # when a gain last renewed the stake, or else `since`
-    renewed_dollars: Dollars  # the total spending at `renewed_at`
+    start_dollars: Dollars  # the total spending when the budget took effect
+    renewed_at: Time  # the latest gain, or `since` if that is later
+    renewed_dollars: Dollars  # the total spending when `renewed_at` was set
     machines: Count  # the most machines that may be rented now
     gained_at: dict[str, Time] = Field(default_factory=dict)  # the latest gain of each game that has had one
     paused_games: tuple[Game, ...] = ()
-    # The time and money since `renewed_at` for which nobody was watching. They say nothing about learning.
+    # The time since `renewed_at` without a renter or without machines. It says nothing about learning.
     unwatched_s: Annotated[float, Field(ge=0)] = 0.0
-    unwatched_dollars: Dollars = 0.0
 
 
 class GameUsage(StateRecord):

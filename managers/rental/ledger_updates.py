@@ -118,14 +118,11 @@ def reconcile_with_listing(
     by_name = {rental.name: rental for rental in recorded if not rental.machine_id}
     own_machines = [machine for machine in machines if machine.name.startswith(ledger.name_prefix)]
     rentals = dict(ledger.rentals)
-    unwatched_dollars = 0.0
     for machine in own_machines:
         rental = by_id.get(machine.machine_id) or by_name.pop(machine.name, None)
         rental = rental or _adopt_unknown_machine(rentals, machine, requested_at)
         rentals[rental.name] = _mark_listed(rental, machine, requested_at)
-        if not ledger.is_watched(rental, requested_at):
-            unwatched_dollars += max(0.0, rentals[rental.name].dollars - rental.dollars)
-    ledger = _record_unwatched(ledger.model_copy(update={"rentals": rentals}), 0.0, unwatched_dollars)
+    ledger = ledger.model_copy(update={"rentals": rentals})
 
     # Note which rentals the listing lacks.
     listed_ids = {machine.machine_id for machine in own_machines}
@@ -169,7 +166,7 @@ def accrue_running_costs(ledger: Ledger, now: float, *, has_renter: bool = True)
     if now < since:
         return ledger
     rentals = {}
-    unwatched_s = 0.0
+    unwatched_s = 0.0 if ledger.rentals else now - since
     estimated_until = ledger.estimated_until
     for name, rental in ledger.rentals.items():
         until = rental.charged_until(now)
@@ -182,7 +179,10 @@ def accrue_running_costs(ledger: Ledger, now: float, *, has_renter: bool = True)
             charged = charged.model_copy(update={"estimated_dollars": max(0.0, estimate)})
         rentals[name] = charged
     accrued = ledger.model_copy(update={"charged_at": now, "rentals": rentals, "estimated_until": estimated_until})
-    return _record_unwatched(accrued, unwatched_s, accrued.estimated_dollars - ledger.estimated_dollars)
+    if ledger.gains is None or not unwatched_s:
+        return accrued
+    gains = ledger.gains.model_copy(update={"unwatched_s": ledger.gains.unwatched_s + unwatched_s})
+    return accrued.model_copy(update={"gains": gains})
 
 
 def estimate_current_costs(ledger: Ledger, now: float, *, has_renter: bool = True) -> Ledger:
@@ -190,16 +190,6 @@ def estimate_current_costs(ledger: Ledger, now: float, *, has_renter: bool = Tru
     rentals = ledger.rentals.values()
     has_deadlines = all(rental.deadline is not None for rental in rentals)  # those of earlier releases have none
     return accrue_running_costs(ledger, now, has_renter=has_renter) if rentals and has_deadlines else ledger
-
-
-def _record_unwatched(ledger: Ledger, seconds: float, dollars: float) -> Ledger:
-    if ledger.gains is None or not (seconds or dollars):
-        return ledger
-    changes = {
-        "unwatched_s": ledger.gains.unwatched_s + seconds,
-        "unwatched_dollars": ledger.gains.unwatched_dollars + dollars,
-    }
-    return ledger.model_copy(update={"gains": ledger.gains.model_copy(update=changes)})
 
 
 def apply_traffic_costs(rental: Rental, meter: TrafficCostMeter, now: float) -> Rental:

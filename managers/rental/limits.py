@@ -4,10 +4,10 @@ Machines drain while there is money left for it, and are destroyed at once when 
 of them count at their full price with traffic, whatever their phase.
 """
 
-from itertools import accumulate
+from itertools import accumulate, count
 
 from managers.rental.cluster_view import ClusterView
-from managers.rental.gain_tracking import count_earned_machines
+from managers.rental.gain_tracking import count_allowed_machines, hourly_dollars_max
 from managers.rental.ledger import HOUR_S, STAYING, Ledger, Rental, RentalPhase
 from managers.rental.ledger_updates import record_failed_start, with_phase
 from ringrift_core.config.rental_section import RentalSettings
@@ -47,7 +47,7 @@ def release_over_limits(ledger: Ledger, settings: RentalSettings, now: float) ->
 
 def release_unneeded(ledger: Ledger, cluster: ClusterView, now: float) -> Ledger:
     """Drain the machines that gains do not justify, and those that the cluster has long been unable to use."""
-    kept_count = count_earned_machines(ledger, cluster)
+    kept_count = count_allowed_machines(ledger, cluster)
     if kept_count is None:
         return ledger
     reason = "recent gains in strength do not justify this many machines"
@@ -102,7 +102,8 @@ def surplus_machines(ledger: Ledger) -> list[Rental]:
     # Keep the joined and oldest machines, as far as the limits on their number and total price allow.
     affordable.sort(key=_seniority)
     rates = accumulate(rental.running_hourly_price for rental in affordable[: plan.max_nodes])
-    kept_count = sum(not exceeds_limit(rate, plan.max_dollars_per_hour) for rate in rates)
+    limits = (min(plan.max_dollars_per_hour, hourly_dollars_max(ledger, machines)) for machines in count(1))
+    kept_count = sum(not exceeds_limit(rate, limit) for rate, limit in zip(rates, limits, strict=False))
     return [*surplus, *reversed(affordable[kept_count:])]
 
 

@@ -7,19 +7,19 @@ has been edited; one that differs from it in the plan in force has been set by a
 from collections.abc import Iterable
 from math import ceil
 
+from managers.rental.gain_tracking import FIRST_MACHINES
 from managers.rental.ledger import BudgetAllowance, Ledger, RentalEndCause
 from managers.rental.provider import CORES_PER_GPU
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan
 from ringrift_core.config.settings_catalog import format_yaml_value
 
-# A full fleet spends a budget in this time. The rest of a ten-hour night is for the proof and for growing the fleet.
+# The plan lets a fleet spend a budget in this time. The spending rule is slower, unless `rental.follow_gains` is off.
 FULL_FLEET_H = 5.0
 ALLOWANCE_DOLLARS_MAX = 1_000_000
 CHOSEN_GPUS = ("RTX 3090", "RTX 4090", "RTX 5090")  # small nets cannot use what data center GPUs charge more for
 CHOSEN_DISK_GB = 50  # holds the installation and the default quotas for shards and nets; twelve games fill 20 GB
 MACHINE_DOLLARS_PER_HOUR_MAX = 1.0
 CHEAP_MACHINE_DOLLARS_PER_HOUR = 0.2  # the limit on machines lets a fleet at this price reach the hourly limit
-FIRST_MACHINES = 2  # the limits always allow this many machines at the highest price
 CHOSEN_MACHINES_MAX = 300  # a larger cluster needs a leader with a free core (docs/design/size.md)
 
 

@@ -2,14 +2,15 @@
 
 from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import takewhile
 
 from managers.cluster.backlogs import FIRST_GAME_S
 from managers.cluster.heartbeat_table import NodeReport
 from managers.cluster.usage_records import GpuEfficiency
-from managers.deciders.audit.withdrawn_ratings import without_withdrawn_ratings
+from managers.deciders.audit.valid_ratings import with_valid_ratings
 from managers.deciders.decision import failure_streak
 from managers.deciders.learning.growth import next_size
-from managers.deciders.learning.measured_gains import count_plateau_tests, find_confirmed_gains, find_stall_time
+from managers.deciders.learning.measured_gains import find_gains, find_stall_time
 from managers.deciders.scheduling.job_resources import uses_gpu
 from managers.rental.cluster_view import ClusterView, GameProgress, RentedNodeActivity
 from managers.rental.proof.records import JOB_STEPS
@@ -18,7 +19,7 @@ from managers.rental.useful_machines import count_node_games, find_demand_limit,
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import SetRentalPauses
 from managers.state.records.jobs import Job, JobStatus
-from managers.state.records.learners import Learner
+from managers.state.records.learners import Learner, NetStatus
 from managers.state.records.members import Member
 from managers.state.records.rating_lookups import search_adjusted_elo
 from ringrift_core.config.schema import Settings
@@ -43,7 +44,7 @@ def build_cluster_view(
     state: ClusterState, settings: Settings, observed: RenterObservations, join_problem: str = ""
 ) -> ClusterView:
     """Build the view in time linear in members and jobs. `join_problem` says why no new machine could join."""
-    state = without_withdrawn_ratings(state)
+    state = with_valid_ratings(state)
     jobs = state.jobs.assigned_by_node()
     limit = find_demand_limit(state, settings, observed.efficiency)
     progress = None
@@ -97,15 +98,11 @@ def _list_net_sizes(state: ClusterState) -> dict[str, str]:
 def measure_progress(state: ClusterState, settings: Settings, game: str) -> GameProgress:
     """Find out whether a game is gaining, has stalled, or has jobs that keep failing."""
     learner = state.learner(game)
-    gain_times = tuple(gain.at for gain in find_confirmed_gains(learner) if learner.nets[gain.sha256].job is not None)
-    stalled_since = find_stall_time(learner, can_grow=next_size(state, game, settings) is not None)
+    gains = find_gains(learner, state.rental_began_at)
     progress = GameProgress(
-        gain_times=gain_times,
-        rated_champions=sum(
-            reign.kind == "gate" and reign.sha256 in learner.ladder_ratings for reign in learner.reigns
-        ),
-        failed_tests=count_plateau_tests(learner),
-        stalled_since=stalled_since or 0.0,
+        gain_times=tuple(gain.at for gain in gains if learner.nets[gain.sha256].job is not None),
+        untested_since=_find_untested_time(learner),
+        stalled_since=find_stall_time(learner, can_grow=next_size(state, game, settings) is not None) or 0.0,
     )
 
     for kind in ("training", "gauntlet", "selfplay"):
@@ -117,6 +114,15 @@ def measure_progress(state: ClusterState, settings: Settings, game: str) -> Game
             failure = f"{game} {kind} jobs are failing: {streak.reason}"
             return replace(progress, failed_at=streak.ended_at, failure=failure)
     return progress
+
+
+def _find_untested_time(learner: Learner) -> float:
+    """Return since when nets have waited for a gauntlet, a promotion or a rating, or 0 if none is waiting."""
+    if learner.champion in learner.nets and learner.champion not in learner.ladder_ratings:
+        return learner.nets[learner.champion].at
+    trained_nets = (net for net in reversed(learner.nets.values()) if net.job is not None)
+    waiting_nets = takewhile(lambda net: net.gauntlet is None or net.status is NetStatus.PASSED, trained_nets)
+    return min((net.at for net in waiting_nets), default=0.0)
 
 
 def _measure_trained_elo(learner: Learner) -> float:

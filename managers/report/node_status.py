@@ -14,8 +14,8 @@ from managers.cluster.hardware_reports import OWN_VERSIONS, NodeVersions
 from managers.cluster.heartbeat_table import EMPTY_SNAPSHOT, NodesSnapshot
 from managers.cluster.self_description import build_gpu_reports
 from managers.cluster.usage_records import GpuEfficiency
-from managers.deciders.audit.withdrawn_ratings import without_withdrawn_ratings
-from managers.deciders.learning.measured_gains import find_gains
+from managers.deciders.audit.valid_ratings import with_valid_ratings
+from managers.deciders.learning.measured_gains import find_gains, judge_champion
 from managers.deciders.learning.pacing import LearningLoopTuner
 from managers.deciders.learning.signal_computer import UnifiedSignalComputer
 from managers.deciders.learning.starting_net import bundled_net_wait
@@ -156,7 +156,7 @@ def build_node_status(sight: StatusInputs) -> status_records.NodeStatus:
 
 def build_status_and_conditions(inputs: StatusInputs) -> tuple[status_records.NodeStatus, tuple[Condition, ...]]:
     """Return the status of a node, and the conditions that were derived while building it."""
-    inputs = replace(inputs, state=without_withdrawn_ratings(inputs.state))
+    inputs = replace(inputs, state=with_valid_ratings(inputs.state))
     status = _status_without_conditions(inputs)
     derived = tuple(_derive_dated_conditions(inputs, status))
     conditions = dedupe_conditions((*derived, *inputs.conditions))
@@ -392,7 +392,7 @@ def _build_champion_status(state: ClusterState, learner: Learner) -> status_reco
     gauntlet = _find_champion_gauntlet(state, learner.game, reign)
     ladder_rating = learner.ladder_ratings.get(reign.sha256)
     old_elo_at_start = reign.elo if learner.is_elo_comparable(reign.search) else None
-    improved_at = max((gain.at for gain in find_gains(learner)), default=None)
+    improved_at = max((gain.at for gain in find_gains(learner, state.rental_began_at)), default=None)
     return status_records.ChampionStatus(
         sha256=reign.sha256,
         version=0 if net is None else net.version,
@@ -411,6 +411,7 @@ def _build_champion_status(state: ClusterState, learner: Learner) -> status_reco
         elo_bound=None if rating is None else rating.bound,
         old_scale_elo=superseded_elo(learner, reign.sha256),
         fails_no_net_baseline=ladder_rating is not None and ladder_rating.fails_no_net_baseline,
+        verdict=judge_champion(learner),
         improved_at=improved_at,
         plateau_since=improved_at or list_reigns_since_adoption(learner)[0].at,
     )

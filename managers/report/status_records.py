@@ -22,6 +22,7 @@ from managers.state.records.base import StateRecord
 from managers.state.records.members import Halt
 from managers.state.records.tasks import AblationResult, OpponentResult
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloBound, EloScale
+from ringrift_core.evaluation.ratings.gains import Verdict
 
 STATUS_FORMAT = "ringrift.status/2"
 STATUS_BYTES_MAX = 256 << 10
@@ -61,7 +62,8 @@ class ChampionStatus(StateRecord):
     elo_bound: EloBound | None = None
     old_scale_elo: float | None = None  # its Elo on the old scale; set once the ladder has taken over
     fails_no_net_baseline: bool = False
-    improved_at: float | None = None  # the latest promotion with a measured gain (learning/measured_gains.py)
+    verdict: Verdict | None = None  # against the net that the game began with; null until both are rated
+    improved_at: float | None = None  # the latest promotion that was a gain (learning/measured_gains.py)
     plateau_since: float | None = None  # `improved_at`, or else the first promotion; nodes of 0.4.0 send none
 
 

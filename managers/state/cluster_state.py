@@ -14,7 +14,7 @@ from managers.state.records.settings import ClusterSettings
 from managers.state.records.tokens import AdminTokenRecord, GuestInvitation, ViewToken
 from managers.state.records.withdrawals import WithdrawalRecord
 from managers.state.refusals import CommandRefusal
-from managers.state.schema import SCHEMA_NEWEST, field_added_in_schema
+from managers.state.schema import SCHEMA_NEWEST, VERDICT_SCHEMA, field_added_in_schema
 
 SMALL_CLUSTER_MAX = 12  # up to this many nodes, all read each other's lists of files
 LAST_RENTAL_SCHEMA = 3  # the first state schema with `last_rental_at`
@@ -112,6 +112,8 @@ class ClusterState(StateRecord):
     withdrawals: dict[str, WithdrawalRecord] = field_added_in_schema(3, {})  # by guest
     # When the cluster last rented a machine. A rental ledger that was written before then is incomplete.
     last_rental_at: Time | None = field_added_in_schema(LAST_RENTAL_SCHEMA, None)
+    # When a machine was last ordered while the cluster had none. The gains of a rental are measured from here.
+    rental_began_at: Time = field_added_in_schema(VERDICT_SCHEMA, 0.0)
     # Configurations that rented machines do not play, because their Elo has stopped rising. Other machines still play
     # them.
     rental_paused_games: tuple[Game, ...] = field_added_in_schema(3, ())

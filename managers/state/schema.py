@@ -18,6 +18,7 @@ from ringrift_core.errors import RingriftError
 
 SCHEMA_NEWEST = schema_header.SCHEMA_NEWEST
 BUNDLED_START_SCHEMA = 3  # the first schema in which a game can start from its bundled net
+VERDICT_SCHEMA = 4  # the first schema with strangers, repeated ratings and the start of a rental
 SINCE_KEY = "x-since-schema"
 FINALIZE_COMMAND = "ringrift-p2p upgrade finalize"
 FINALIZE_HINT = (

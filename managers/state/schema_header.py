@@ -9,7 +9,7 @@ import re
 
 from ringrift_core.errors import StorageError
 
-SCHEMA_NEWEST = 3
+SCHEMA_NEWEST = 4
 SNAPSHOT_START = re.compile(rb'\{"form":"ringrift\.state/([0-9]{1,6})"')
 FINALIZE_KIND = b'"kind":"finalize"'
 

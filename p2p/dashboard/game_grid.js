@@ -43,7 +43,8 @@ export function Outcome({ game, showsStart = false }) {
     ${showsStart && game.then && html`<span class="s">started at ${percent(game.then.share)} (${interval(game.then)})</span>`}
     ${game.new_champions > 0 && html`<span class="f new-champions">${champions}</span>`}
     ${isKnown(game.dollars) && html`<span class="s game-cost">${dollars(game.dollars)}</span>`}
-  </p>`;
+  </p>
+  ${game.verdict?.figures && html`<p class="t s game-gains">${game.verdict.figures}</p>`}`;
 }
 
 function GameCell({ game, activity, ...scale }) {

@@ -13,10 +13,10 @@ from managers.deciders.audit.schedule import OWN_DUTY
 from managers.deciders.learning.traffic_budgets import LEADER_BYTES_S, PLAYER_BYTES_S
 from managers.rental.auto_scaling import AutoScaler
 from managers.rental.cost_report import CostReport
+from managers.rental.gain_tracking import FIRST_MACHINES, MACHINES_PER_GAME, begin_tracking, describe_spending_rule
 from managers.rental.ledger import HOUR_S, AccountStatus, Ledger, RentalPhase
 from managers.rental.limits import MINUTE_S, shutdown_reserve_s
 from managers.rental.offer_ranking import FULL_GPU_CORES, MatchedOffer
-from managers.rental.plan_edits import FIRST_MACHINES
 from managers.rental.provider import CORES_PER_GPU, MachineOffer, Provider, ProviderError
 from managers.rental.traffic_costs import FREE, GB, TrafficPrice
 from managers.runtime.clock import SteadyClock
@@ -40,10 +40,6 @@ MACHINE_BYTES_S = 500
 NET_READING_CORES = 0.15  # three CPU seconds every traffic_budgets.LEADER_NET_S
 AUDITORS_MIN = 3  # with fewer machines, the owner audits too
 MBIT_BYTES = 125_000
-SLOW_START = (
-    "these figures are for the full fleet. Two machines start first, more follow only after measured gains, and "
-    "renting ends early when the gains stop"
-)
 
 
 class LeaderLoadEstimate(StateRecord):
@@ -72,6 +68,7 @@ class CostForecast(StateRecord):
     games_from_scratch: tuple[str, ...] = ()  # those of them that have no net, and do not start from the bundled one
     blockers: tuple[str, ...] = ()  # everything that would prevent renting, each with its remedy
     other_machines: tuple[str, ...] = ()  # what other RingRift clusters have rented with the same accounts
+    spending_rule: str = ""  # if set, the figures above are for the time in which all games gain
 
 
 async def forecast_at_live_prices(
@@ -143,11 +140,15 @@ def build_forecast(
     plan = settings.plan
     accounts = dict.fromkeys(ORDER_S, AccountStatus())
     ledger = Ledger(cluster="0" * 8, node="forecast", plan=plan, past_dollars=spent, accounts=accounts)
-    selected, reason = AutoScaler(settings).select_offers(ledger, choices, plan.max_nodes, now=0.0)
+    machines_max = plan.max_nodes
+    remaining = max(0.0, plan.budget_dollars - spent)
+    if settings.follow_gains and remaining:
+        ledger = ledger.model_copy(update={"gains": begin_tracking(ledger, 0, now=0.0)})
+        machines_max = min(machines_max, MACHINES_PER_GAME * max(1, games))
+    selected, reason = AutoScaler(settings).select_offers(ledger, choices, machines_max, now=0.0)
     offers = [choice.offer for choice in selected]
 
     # Machines run until only the reserve for draining and destroying them is left.
-    remaining = max(0.0, plan.budget_dollars - spent)
     rate = sum(choice.price for choice in selected)
     traffic_rate = sum(offer.traffic_price.expected_dollars_per_hour for offer in offers)
     dollars = 0.0
@@ -164,9 +165,7 @@ def build_forecast(
     if (wanted := sum(request.max_nodes or 0 for request in plan.machines)) > plan.max_nodes:
         notes = (*notes, f"the entries allow {wanted} machines, but rental.max_nodes is {plan.max_nodes}")
 
-    if settings.follow_gains and len(offers) > FIRST_MACHINES:
-        notes = (*notes, SLOW_START)
-
+    first_rate = sum(choice.price_with_traffic for choice in selected[:FIRST_MACHINES])
     checks_s = (len(offers) - 1) // settings.nodes_per_check * settings.check_seconds
     return CostForecast(
         machines=len(offers),
@@ -179,6 +178,7 @@ def build_forecast(
         hours=hours,
         owner=estimate_leader_load(len(offers), games),
         notes=tuple(notes),
+        spending_rule="" if ledger.gains is None else describe_spending_rule(remaining, first_rate),
     )
 
 

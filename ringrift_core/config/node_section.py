@@ -131,9 +131,9 @@ class NodeSettings(SettingsSection):
     initial_schema: int | None = Field(
         default=None,
         ge=1,
-        le=3,
-        description="state schema of a cluster that this node founds; until the upgrade is finalized, 2 lets nodes of "
-        "0.4.0 join, and 1 also older ones; null: the newest",
+        le=4,
+        description="state schema of a cluster that this node founds; until the upgrade is finalized, 3 lets nodes of "
+        "0.5.0 join, 2 also those of 0.4.0, and 1 all; null: the newest",
     )
     spot: bool = Field(default=False, description="this machine may be reclaimed, so it votes only as a last resort")
     non_voter: bool = Field(

@@ -1,4 +1,4 @@
-"""The rating job: plays a net against the bundled net and the nearest rungs of its game's ladder.
+"""The rating job: plays the matches that champion_rating.py chooses for a net.
 
 It reads no stored match, so a rating does not depend on the history of a folder. Like a gauntlet, it saves each chunk
 of games in `work` and resumes from there.
@@ -6,18 +6,22 @@ of games in `work` and resumes from there.
 
 import json
 from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from math import ceil
+from typing import Self
 
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.gate.gauntlet import CHUNK_GAMES, GameGauntlet, GauntletSettings, ablation_opponents
 from ringrift_core.evaluation.gate.sprt import SprtOutcome
 from ringrift_core.evaluation.matches.journal import ChunkJournal
 from ringrift_core.evaluation.matches.match_file import write_match
-from ringrift_core.evaluation.matches.runner import MatchGameRecord
+from ringrift_core.evaluation.matches.runner import MatchGameRecord, MatchResult
 from ringrift_core.evaluation.matches.series import MatchSeries, SeriesHooks
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, OpeningBook
-from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloEstimate
-from ringrift_core.evaluation.ratings.performance import NEAREST, rate_against_nearest
+from ringrift_core.evaluation.ratings.champion_rating import RatingPlan, rate_champion
+from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloEstimate, StrangerResult
+from ringrift_core.evaluation.ratings.performance import NEAREST
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.gauntlet import CHUNKS_FILE
@@ -27,6 +31,7 @@ from ringrift_core.jobs.spec import RatingSpec
 from ringrift_core.players.factory import Agent, load_agent
 from ringrift_core.players.ladder import LADDER_SEARCH, ladder_rungs
 from ringrift_core.players.names import NET_SIMS, NEWEST_EXPERT
+from ringrift_core.players.strangers import HANDICAP, list_strangers
 from ringrift_core.storage import make_writable_folder
 
 PURPOSE = "rating"  # stored with the matches
@@ -36,13 +41,8 @@ SHARE_MAX = 0.99  # cap on the reported progress, because the number of games is
 
 def run_rating(spec: RatingSpec, emit: EmitReport, stopped: Callable[[], bool]) -> None:
     """Rate the net, or play until `stopped()`; `emit` gets device, progress and then done or stopped reports."""
-    opponents = {rung.name: EloEstimate(elo=rung.elo, margin=rung.margin) for rung in ladder_rungs(spec.game)}
-    bundled = f"{spec.bundled}:{NET_SIMS}"
-    if bundled not in opponents:
-        raise InvalidArgumentError(f"{spec.bundled} is not on this release's ladder; use {NEWEST_EXPERT}, or upgrade")
-    opponents |= {f"{link.net}:{NET_SIMS}": link for link in spec.links}
-
-    model = _load_agent(spec, f"{spec.model}:{NET_SIMS}")
+    plan = _build_plan(spec)
+    model = _load_agent(spec, f"{spec.model}:{spec.sims}")
     make_writable_folder(spec.out)
     beat = make_raise_if_stopped(DeviceReporter(stopped, emit, [model.evaluator]))
     fingerprint = json.dumps([PURPOSE, model.identity.id, spec.seed, Game.RULES_DIGEST]).encode()
@@ -50,7 +50,7 @@ def run_rating(spec: RatingSpec, emit: EmitReport, stopped: Callable[[], bool]) 
         hooks = SeriesHooks(journal, beat)
         matches = _RatingMatches(spec, model, hooks, emit)
         try:
-            rating = rate_against_nearest(opponents, bundled, spec.games, matches.play_chunk, quick=spec.quick)
+            strength = rate_champion(plan, matches)
             fails_baseline = spec.no_net_baseline and not _passes_ablations(spec, model, hooks, journal.started_at)
         except JobStopped:
             emit({"event": "stopped"})
@@ -61,17 +61,61 @@ def run_rating(spec: RatingSpec, emit: EmitReport, stopped: Callable[[], bool]) 
         {
             "event": "done",
             "model": model.identity.sha256,
-            **rating.model_dump(),
-            "games": matches.game_count,
-            "vs_bundled": matches.bundled_result(bundled).model_dump(),
+            **strength.model_dump(),
+            "baseline_strangers": {sha256: result.model_dump() for sha256, result in matches.baseline_results.items()},
             "fails_no_net_baseline": fails_baseline,
             "matches": match_reports,
         }
     )
 
 
+def _build_plan(spec: RatingSpec) -> RatingPlan:
+    opponents = {rung.name: EloEstimate(elo=rung.elo, margin=rung.margin) for rung in ladder_rungs(spec.game)}
+    bundled = f"{spec.bundled}:{NET_SIMS}"
+    if bundled not in opponents:
+        raise InvalidArgumentError(f"{spec.bundled} is not on this release's ladder; use {NEWEST_EXPERT}, or upgrade")
+    return RatingPlan(
+        net=f"{spec.model}:{spec.sims // HANDICAP}",
+        players=ConfigKey.parse(spec.game).players,
+        opponents=opponents | {f"{link.net}:{NET_SIMS}": link for link in spec.links},
+        bundled=bundled,
+        baselines={f"{baseline.net}:{NET_SIMS // HANDICAP}": baseline for baseline in spec.baselines},
+        games=spec.games,
+        quick=spec.quick,
+        long_match_games=spec.long_match_games,
+        stranger_games=spec.stranger_games,
+    )
+
+
+@dataclass(slots=True)
+class GrowingMatch:
+    """A match that is played chunk by chunk, for as long as the rating needs."""
+
+    series: MatchSeries
+    games: list[MatchGameRecord] = field(default_factory=list)
+
+    @classmethod
+    def begin(cls, name: str, one: Agent, other: Agent, book: OpeningBook, seed: int, hooks: SeriesHooks) -> Self:
+        """Begin a match of `one` against copies of `other`. Its openings depend on the seed and on `name`."""
+        series_seed = [seed, *name.encode()]
+        return cls(MatchSeries(name, one, other, book, book.draw(len(book.openings), series_seed), series_seed, hooks))
+
+    @property
+    def result(self) -> MatchResult:
+        """The result so far."""
+        return self.series.result(self.games)
+
+    def play_chunk(self, games_max: int) -> None:
+        """Play the next games. `games_max` limits the whole match, and is rounded up to whole blocks."""
+        players = self.series.book.key.players
+        first = len(self.games) // players
+        last = min(first + self.series.chunks_at_once * (CHUNK_GAMES // players), ceil(games_max / players))
+        if last > first:
+            self.games += self.series.play(first, last)
+
+
 class _RatingMatches:
-    """The matches of one rating, by opponent. An opponent is loaded when it is first played."""
+    """The matches of one rating. A player is loaded when it first plays."""
 
     def __init__(self, spec: RatingSpec, model: Agent, hooks: SeriesHooks, emit: EmitReport) -> None:
         self._spec = spec
@@ -79,58 +123,80 @@ class _RatingMatches:
         self._hooks = hooks
         self._emit = emit
         self._book = OpeningBook.of(spec.game, BOOK)
-        self._players = self._book.key.players
-        self._matches: dict[str, tuple[MatchSeries, list[MatchGameRecord]]] = {}
+        self._matches: dict[str, GrowingMatch] = {}  # by opponent
+        self._stranger_matches: dict[str, list[GrowingMatch]] = {}  # by net
+        self.baseline_results: dict[str, StrangerResult] = {}  # of the strangers, by the baseline's digest
 
     @property
     def game_count(self) -> int:
-        """The games played against all opponents."""
-        return sum(len(games) for _, games in self._matches.values())
+        """The games played against the bundled net, rungs and links."""
+        return sum(len(match.games) for match in self._matches.values())
 
-    def play_chunk(self, opponent: str) -> list[int]:
+    def play_chunk(self, opponent: str, games_max: int) -> list[int]:
         """Play the next games against an opponent. Return the block counts of all games against it."""
         if opponent not in self._matches:
-            self._matches[opponent] = self._create_series(opponent), []
-        series, games = self._matches[opponent]
-        first = len(games) // self._players
-        last = first + series.chunks_at_once * (CHUNK_GAMES // self._players)
-        games += series.play(first, min(last, len(series.openings)))
+            agent = _load_agent(self._spec, opponent)
+            self._matches[opponent] = self._begin_match(agent.identity.id, self._model, agent)
+        match = self._matches[opponent]
+        match.play_chunk(games_max)
+        name = match.series.other.identity.name
+        self._report(f"rating against {name}: {match.result.wins[0]} of {len(match.games)} games won")
+        return match.result.blocks()
 
-        result = series.result(games)
-        stage = f"rating against {series.other.identity.name}: {result.wins[0]} of {len(games)} games won"
-        expected_matches = 1 if self._spec.quick else 1 + NEAREST
-        share = min(SHARE_MAX, self.game_count / (expected_matches * self._spec.games))
-        self._emit({"event": "progress", "stage": stage, "share": share})
-        return result.blocks()
+    def play_strangers(self, net: str, games: int) -> StrangerResult:
+        """Let the strangers play against a net until they have this many games. Return the result of all."""
+        strangers = list_strangers(self._spec.game)
+        if net not in self._stranger_matches:
+            agent = _load_agent(self._spec, net)
+            self._stranger_matches[net] = [
+                self._begin_match(f"{name} among {agent.identity.id}", _load_agent(self._spec, name), agent)
+                for name in strangers
+            ]
+        matches = self._stranger_matches[net]
+        games_each = ceil(games / len(strangers))
+        for stranger, match in zip(strangers, matches, strict=True):
+            while len(match.games) < games_each:
+                match.play_chunk(games_each)
+                self._report(f"the stranger {stranger} has won {match.result.wins[0]} of {len(match.games)} games")
+
+        result = StrangerResult(
+            strangers=strangers,
+            games=sum(len(match.games) for match in matches),
+            wins=sum(match.result.wins[0] for match in matches),
+        )
+        if (sha256 := matches[0].series.other.identity.sha256) != self._model.identity.sha256:
+            self.baseline_results[sha256] = result
+        return result
 
     def bundled_result(self, opponent: str) -> BundledNetResult:
-        """Summarise the match against the bundled net."""
-        series, games = self._matches[opponent]
-        result = series.result(games)
-        share, low, high = result.share(0)
+        """Summarize the match against the bundled net."""
+        match = self._matches[opponent]
+        share, low, high = match.result.share(0)
         return BundledNetResult(
             opponent=self._spec.bundled,
-            games=len(games),
-            wins=result.wins[0],
+            games=len(match.games),
+            wins=match.result.wins[0],
             share=share,
             low=low,
             high=high,
-            even_share=1 / self._players,
+            even_share=1 / self._book.key.players,
         )
 
     def store(self, now: datetime) -> Iterator[dict[str, object]]:
-        """Write each match, and yield its report."""
-        for series, games in self._matches.values():
-            path = write_match(self._spec.out, series.match(games, seed=self._spec.seed, purpose=PURPOSE, now=now))
-            wins = series.result(games).wins[0]
-            yield {"name": series.other.identity.name, "games": len(games), "wins": wins, "match": path.stem}
+        """Write each match but those of the strangers, and yield its report."""
+        for match in self._matches.values():
+            stored = match.series.match(match.games, seed=self._spec.seed, purpose=PURPOSE, now=now)
+            path = write_match(self._spec.out, stored)
+            name = match.series.other.identity.name
+            yield {"name": name, "games": len(match.games), "wins": match.result.wins[0], "match": path.stem}
 
-    def _create_series(self, opponent: str) -> MatchSeries:
-        agent = _load_agent(self._spec, opponent)
-        seed = [self._spec.seed, *agent.identity.id.encode()]
-        blocks = -(-self._spec.games // self._players)  # rounded up
-        openings = self._book.draw(blocks, seed)
-        return MatchSeries(agent.identity.id, self._model, agent, self._book, openings, seed, self._hooks)
+    def _begin_match(self, name: str, one: Agent, other: Agent) -> GrowingMatch:
+        return GrowingMatch.begin(name, one, other, self._book, self._spec.seed, self._hooks)
+
+    def _report(self, stage: str) -> None:
+        expected_matches = 1 if self._spec.quick else 1 + NEAREST
+        share = min(SHARE_MAX, self.game_count / (expected_matches * self._spec.games))
+        self._emit({"event": "progress", "stage": stage, "share": share})
 
 
 def _passes_ablations(spec: RatingSpec, model: Agent, hooks: SeriesHooks, now: datetime) -> bool:

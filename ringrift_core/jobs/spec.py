@@ -26,7 +26,7 @@ from ringrift_core.config.readers.text_decoding import decode_text
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.gate.sprt import SprtOutcome
 from ringrift_core.evaluation.gate.thresholds import DEFAULT_THRESHOLDS, GateThresholds
-from ringrift_core.evaluation.ratings.estimates import EloEstimate
+from ringrift_core.evaluation.ratings.estimates import EloEstimate, NetStrength
 from ringrift_core.evaluation.result_files import SearchVersion
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import NET_SIMS, NEWEST_EXPERT
@@ -272,8 +272,14 @@ class RatedNetSpec(EloEstimate):
     net: Path
 
 
+class BaselineSpec(NetStrength):
+    """An earlier net over which a gain would count."""
+
+    net: Path  # read only if strangers have yet to meet it
+
+
 class RatingSpec(BaseSpec):
-    """Play a net against the bundled net and the nearest rungs of the ladder."""
+    """Play a net against the bundled net and the nearest rungs of the ladder, and let strangers check a gain."""
 
     kind: Literal["rating"]
     game: GameName
@@ -282,6 +288,10 @@ class RatingSpec(BaseSpec):
     links: tuple[RatedNetSpec, ...] = ()
     games: Annotated[int, Field(ge=1, le=2000)] = 200  # per opponent, rounded up to whole blocks
     quick: bool = False  # play only the bundled net, unless that gives only a bound
+    baselines: tuple[BaselineSpec, ...] = ()
+    long_match_games: Annotated[int, Field(ge=0, le=2000)] = 0  # against the bundled net, if a gain is likely
+    stranger_games: Annotated[int, Field(ge=0, le=4000)] = 0  # the most that all strangers play against one net
+    sims: Annotated[int, Field(ge=4, le=4096)] = NET_SIMS  # of the rated net alone
     no_net_baseline: bool = True  # also play the gate's test against the search without a net
     out: Path  # folder of the matches
     work: Path  # folder of this job alone, from which the same spec resumes

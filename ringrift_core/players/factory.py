@@ -1,7 +1,7 @@
 """Creates players and evaluators from the names in commands and job specs.
 
-The name of an evaluator is `random`, `heuristic`, `expert`, `expert-vN` or the path of a checkpoint. The name of a
-player is one of these, `greedy`, `beginner`, `casual`, a level such as `level:advanced`, a rung such as
+The name of an evaluator is `random`, `heuristic`, `expert`, `expert-vN`, `outsider` or the path of a checkpoint.
+The name of a player is one of these, `greedy`, `beginner`, `casual`, a level such as `level:advanced`, a rung such as
 `expert-v2-noise1`, or an evaluator followed by `:N` for a search with N simulations, `:0` for its policy alone, or
 `:Ns` for a search of N seconds. Search options may follow (names.py). These searches have no exploration noise. torch
 is imported only to load a checkpoint.
@@ -9,7 +9,7 @@ is imported only to load a checkpoint.
 
 import hashlib
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -96,6 +96,8 @@ def load_evaluator(name: str, key: ConfigKey, *, device: str = "auto", determini
 
 def load_named_checkpoint(name: str, key: ConfigKey) -> "Checkpoint":
     """Load an expert by its name, or another net by its path. Raises InvalidArgumentError or StorageError."""
+    if name == names.OUTSIDER and not Path(name).is_file():
+        return _load_outsider(key)
     path = names.expert_net_path(key, name) if name in names.EXPERTS else Path(name)
     if not path.suffix and not path.exists():
         raise InvalidArgumentError(
@@ -110,10 +112,18 @@ def load_named_checkpoint(name: str, key: ConfigKey) -> "Checkpoint":
     return load_checkpoint(path, key)
 
 
+def _load_outsider(key: ConfigKey) -> "Checkpoint":
+    from ringrift_core.nn.formats.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
+    from ringrift_core.nn.weight_transfer import adapt_net_to_game  # noqa: PLC0415
+
+    checkpoint = load_checkpoint(names.outsider_net_path(key))
+    return replace(checkpoint, net=adapt_net_to_game(checkpoint.net, key))
+
+
 def name_net_evaluator(name: str, checkpoint: "Checkpoint", evaluator: Evaluator, batch: int) -> NamedEvaluator:
     """Identify an evaluator by the checkpoint that it runs, which `load_named_checkpoint` has loaded for `name`."""
     header = checkpoint.head
-    label = name if name in names.EXPERTS else f"{Path(name).stem} v{header.version}"
+    label = name if name in {*names.EXPERTS, names.OUTSIDER} else f"{Path(name).stem} v{header.version}"
     recorded_count = header.data.get("evaluations")
     evaluations = recorded_count if type(recorded_count) is int and recorded_count >= 0 else None
     return NamedEvaluator(label, checkpoint.sha256, evaluator, batch, header.version, evaluations)

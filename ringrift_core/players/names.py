@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from ringrift_core.errors import InvalidArgumentError, StorageError
+from ringrift_core.game.board_types import SHAPES
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.search.settings import NEWEST_SEARCH, AnySettings, default_settings
 from ringrift_core.text_normalization import normalize_keyword
@@ -56,8 +57,9 @@ NEWEST_EXPERT = EXPERT_V3  # what `expert` means in this release; it must be on 
 EXPERTS = (EXPERT, *VERSIONED_EXPERTS)
 # The lower rungs of the ladder, with the standard deviation of the noise on the net's logits. They never change.
 NOISY_EXPERTS = {f"{EXPERT_V2}-noise{sigma}": sigma for sigma in (1, 2, 3)}
+OUTSIDER = "outsider"  # a net from a run of its own, which shares no weights with the experts; it never changes
 NETS_FOLDER = Path(__file__).with_name("nets")
-_NAMES = "|".join(["human", *BUILT_IN_PLAYERS, *EXPERTS, *NOISY_EXPERTS])
+_NAMES = "|".join(["human", *BUILT_IN_PLAYERS, *EXPERTS, *NOISY_EXPERTS, OUTSIDER])
 # Matches a player that is not a file, with an optional effort.
 NAMED_PLAYER = re.compile(f"({_NAMES})(:[0-9]+([.][0-9]+)?s?)?|{LEVEL_PREFIX}[a-z]+")
 OPTION = re.compile(r"[\w-]+=[^/\\]*")
@@ -101,6 +103,11 @@ def expert_net_path(key: ConfigKey, name: str = EXPERT) -> Path:
     versions = () if name == EXPERT else VERSIONED_EXPERTS[VERSIONED_EXPERTS.index(name) :]
     versioned_paths = (NETS_FOLDER / f"{key}{version.removeprefix(EXPERT)}.pth" for version in versions)
     return next((path for path in versioned_paths if path.exists()), NETS_FOLDER / f"{key}.pth")
+
+
+def outsider_net_path(key: ConfigKey) -> Path:
+    """Return the file of the OUTSIDER for this shape of board. It is adapted to the game when it is loaded."""
+    return NETS_FOLDER / f"{OUTSIDER}-{'hex' if SHAPES[key.board_type].hexagonal else 'square'}.pth"
 
 
 def net_file_path(typed: Path, key: ConfigKey) -> Path:

@@ -15,13 +15,18 @@ import sys
 from collections.abc import Iterable, Iterator
 from dataclasses import astuple, replace
 from itertools import product
+from math import inf
 from pathlib import Path
 from time import process_time
 
-from managers.deciders.learning.measured_gains import GAIN_MIN_ELO
+from managers.deciders.audit.valid_ratings import with_valid_ratings
+from managers.deciders.learning.measured_gains import find_gains
 from managers.rental import auto_scaling
-from managers.rental.ledger import Ledger
+from managers.rental.ledger import Ledger, RentalEndCause
 from managers.rental.offer_ranking import MatchedOffer
+from managers.state.records.rating_lookups import find_start_strength, list_strengths
+from ringrift_core.evaluation.ratings.gains import GAIN_MIN_ELO, judge_gain
+from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.ladder import EXPERT_ELOS
 from tests.clouds.market import HOUR
 from tests.sim.cluster.learning_curves import CURVES, Experience
@@ -29,16 +34,18 @@ from tests.sim.cluster.night_figures import Figure, describe, list_cost_figures
 from tests.sim.cluster.simulator import BEGAN_AT
 from tests.sim.night import NightResult, Scenario, simulate
 
-DEFAULT_CURVES = ("flat", "plateau", "after-growth", "endless")
+DEFAULT_CURVES = ("flat", "plateau", "after-growth", "endless", "one-game", "large-boards", "early-loss")
+NULL_CURVES = ("flat", "circles")
 NIGHT_H = 10.0
 HOURS_MAX = 24.0  # a rental that should end by itself gets this long, so that the morning hides no waste
-WASTED = "spent after the last real gain, dollars"
+WASTED = "budget spent after the last real gain, %"
+FALSE_GAINS = "champions that were shown as a gain without one"
+CLEAR_GAIN_ELO = 75.0  # in three hours; about what two ratings on a small board can tell apart
 PAUSED_EARLY = "games paused or ended while still gaining"
 
 
 def run_night(curve: str, budget: float, seed: int = 1, games: int = 12) -> NightResult:
-    hours = NIGHT_H if curve == "endless" else HOURS_MAX
-    return simulate(Scenario(machines=0, hours=hours, seed=seed, games=games, curve=curve, budget=budget))
+    return simulate(Scenario(machines=0, hours=HOURS_MAX, seed=seed, games=games, curve=curve, budget=budget))
 
 
 def rank_by_price(_ledger: Ledger, choices: Iterable[MatchedOffer]) -> list[MatchedOffer]:
@@ -65,12 +72,38 @@ def list_gain_figures(night: NightResult) -> Iterator[Figure]:
         trained_games = {net.game for net in sim.world.experience.values()}
         yield Figure("games that trained", len(trained_games), least=night.scenario.games)
         yield Figure("budget spent within ten hours, %", 100 * _bill_at(night, NIGHT_H * HOUR) / budget, least=80)
-    else:
-        gained_t = max(_find_last_real_gain_t(night, game) for game in sim.settings.games)
-        yield Figure(WASTED, bill - _bill_at(night, gained_t), most=max(bill / 4, 0.05 * budget, 10))
+
+    # The verdicts, and the spending that follows from them.
+    learners = with_valid_ratings(sim.state).learners.values()
+    if night.scenario.curve in NULL_CURVES:
+        yield Figure(FALSE_GAINS, sum(map(_count_shown_gains, learners)))
+    first_gain_at = min((gain.at for learner in learners for gain in find_gains(learner)), default=None)
+    if first_gain_at is not None:
+        hours = (sim.now() - first_gain_at) / HOUR
+        yield Figure("hours from the first gain to the end", hours, most=11 if budget == 50 else inf)
+    gained_t = max(_find_last_real_gain_t(night, game) for game in sim.settings.games)
+    yield Figure(WASTED, 100 * (bill - _bill_at(night, gained_t)) / budget, most=40)
+    end = night.fleet.renter.ledger.end
+    if end is not None and end.cause is RentalEndCause.NO_GAINS:
+        recent_elo = max(_measure_recent_gain(night, game, end.at - 3 * HOUR) for game in sim.settings.games)
+        yield Figure("true gain of a game in the last three hours, Elo", recent_elo, most=CLEAR_GAIN_ELO)
 
     early_count = sum(_is_still_gaining(night, game, net) for game, net in night.paused_nets.items())
     yield Figure(PAUSED_EARLY, early_count, most=0.05 * night.scenario.games)
+
+
+def _count_shown_gains(learner) -> int:
+    start = find_start_strength(learner, 0.0)
+    players = ConfigKey.parse(learner.game).players
+    return sum(judge_gain(start, net, players).is_gain for net in list_strengths(learner).values())
+
+
+def _measure_recent_gain(night: NightResult, game: str, since: float) -> float:
+    """Return how far the strongest net is truly above the strongest one at `since`, whether it was tested or not."""
+    sim = night.fleet.sim
+    nets = sim.state.learner(game).nets.values()
+    earlier = (sim.world.elo[net.sha256] for net in nets if net.at <= since)
+    return max(sim.world.elo[net.sha256] for net in nets) - max(earlier, default=EXPERT_ELOS[game])
 
 
 def _bill_at(night: NightResult, t: float) -> float:

@@ -129,7 +129,7 @@ def test_a_champion_is_adapted_to_a_related_game_distilled_and_compared(cluster)
     cluster.patch.setattr(NetImporter, "adapt_to_game", adapt)
     cluster.jobs.faults |= {"trial": "hang", "gauntlet": "hang"}
     local = start(cluster, "a", COMPUTES, "node.cores=8", "games=[hex8_2p,hexagonal_2p]").local
-    promote(cluster, size="small")
+    promote(cluster, size="micro")
     post(cluster, "/admin/experiments", {"players": ["champion:64", "heuristic"]})
     cluster.wait(lambda: local.state.jobs.active_for_game(GAME, "trial"))
     cluster.scheduler.timer_slack_s = 4.0

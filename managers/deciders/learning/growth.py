@@ -33,8 +33,10 @@ SAMPLES_TO_REACH = {
 # Without a GPU, a net that has levelled off still needs this share of those samples. CPUs train so little between two
 # tests that a few failed tests do not show a size's limit, and a larger net would learn even more slowly.
 CPU_SAMPLES_SHARE = 0.5
-SERVE_MULTIPLICATIONS_PER_S = 1e10  # one busy core that searches one game in fp32 (benchmarks/serve_net_sizes.py)
-SERVE_SIMS_MIN = 48  # the web game's top difficulty must have time for this many simulations
+SERVE_MULTIPLICATIONS_PER_S = 4e10  # one core that searches one game in int8 (benchmarks/serve_net_sizes.py)
+# The gate compares nets at equal simulations, but the web game's top difficulty has a fixed time. A net that finishes
+# less of that search than this share may be weaker for visitors although it passes.
+SERVE_SEARCH_SHARE = 1 / 3
 SAMPLE_OVERHEAD = 0.5  # encoding, losses and optimiser, in costs of the first size; measured on a CPU
 RETRY_S = 3600.0  # pause after a failed attempt to grow, since the larger net may not fit in memory
 
@@ -93,9 +95,9 @@ def next_size(state: ClusterState, game: str, settings: Settings, *, has_gpu: bo
 
 
 def can_serve(game: str, size: str) -> bool:
-    """Whether one core runs SERVE_SIMS_MIN simulations in the search time of the web game's top difficulty."""
+    """Whether one core finishes SERVE_SEARCH_SHARE of the top difficulty's simulations in its search time."""
     tier = LADDER[max(LADDER)]
-    search_s = SERVE_SIMS_MIN * inference_multiplications(game, size) / SERVE_MULTIPLICATIONS_PER_S
+    search_s = SERVE_SEARCH_SHARE * tier.sims * inference_multiplications(game, size) / SERVE_MULTIPLICATIONS_PER_S
     return search_s <= tier.search_s
 
 

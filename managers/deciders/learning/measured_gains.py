@@ -1,25 +1,21 @@
-"""Finds the promotions that made the champion measurably stronger, and the plateaus between them; pure.
+"""Finds the promotions that are gains by the verdict of gains.py, and the plateaus between them; pure.
 
 A plateau is measured in failed tests and trained samples, never in time: a test takes a minute on a small board and
 an hour on a large one. docs/design/rental.md explains the rules.
 """
 
 from collections.abc import Iterable, Sequence
-from math import inf, sqrt
+from math import inf
 
 from managers.deciders.learning.net_history_cache import cache_until_nets_change
-from managers.state.records.adopted_nets import list_reigns_since_adoption
-from managers.state.records.ladder_ratings import LadderRating
 from managers.state.records.learners import Learner, NetRecord, NetStatus, Reign
-from ringrift_core.evaluation.elo_conversion import ELO_PER_UNIT, elo_to_win_rate
-from ringrift_core.evaluation.ratings.estimates import EloEstimate
+from managers.state.records.rating_lookups import find_start_strength, list_strengths, list_surviving_reigns
+from ringrift_core.evaluation.elo_conversion import elo_to_win_rate
+from ringrift_core.evaluation.ratings.gains import Outcome, Verdict, judge_gain
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net_cost import count_parameters
 
-GAIN_MIN_ELO = 25.0
-GAIN_STANDARD_ERRORS = 1.64  # a one-sided test at 5 %
-RATED_SHARE_MIN = 0.05  # Elo does not order nets that win less than this against the bundled net
-UNCONFIRMED_MAX = 3  # so many promotions in a row end a plateau without ratings confirming them; small steps add up
+SMALL_STEPS_MAX = 3  # so many promotions in a row end a plateau without being a gain, since small steps add up
 NEAR_MISS_ELO = 15.0  # a failed candidate that was this far ahead of the champion counts as half a failed test
 FAILED_TESTS = 4  # tests without a gain after which a size has levelled off
 STALLED_TESTS = 2 * FAILED_TESTS  # tests without a gain after which a game has stalled
@@ -29,53 +25,42 @@ LEVELLED_OFF_SHARE = 0.1
 STALLED_SHARE = 1 / 3
 
 
-def find_gains(learner: Learner) -> list[Reign]:
-    """Return the promotions, oldest first, whose gain the gate or ratings showed and that has not been lost."""
-    gains: list[Reign] = []
-    reference: EloEstimate | None = None  # the rating to beat; it moves only with a gain, so that small steps add up
-    latest: EloEstimate | None = None
-    for reign in list_surviving_reigns(learner):
-        rating = learner.ladder_ratings.get(reign.sha256)
-        latest = rating or latest
-        if rating is not None and rating.fails_no_net_baseline:
-            is_gain = False
-        elif reign.kind == "gate":
-            is_gain = not is_stronger(reference, rating)  # it may have beaten only a weak forced champion
-        else:
-            is_gain = is_stronger(rating, reference)
-        if is_gain:
-            gains.append(reign)
-        if is_gain or reference is None:
-            reference = rating
-
-    # A gain has been lost if that champion is clearly stronger than the latest rated one.
-    return [gain for gain in gains if not is_stronger(learner.ladder_ratings.get(gain.sha256), latest)]
-
-
-def find_confirmed_gains(learner: Learner) -> list[Reign]:
-    """Return the promotions, oldest first, whose gain also shows against frozen opponents.
-
-    Unlike `find_gains`, this does not rely on the gate alone, since champions can beat each other in circles. The gate
-    decides only while there is no usable rating to compare with, as in a cluster that is not finalized.
-    """
-    gains: list[Reign] = []
-    reference: LadderRating | None = None  # the rating to beat
-    for reign in list_surviving_reigns(learner):
-        rating = learner.ladder_ratings.get(reign.sha256)
-        if reference is None or reference.vs_bundled.share < RATED_SHARE_MIN:
-            if reign.kind == "gate":
-                gains.append(reign)
-            reference = rating or reference
-        elif rating is not None and rating.elo - reference.elo >= _smallest_gain_elo(rating, reference):
-            gains.append(reign)
-            reference = rating
-    return gains
+@cache_until_nets_change
+def judge_champion(learner: Learner) -> Verdict | None:
+    """Compare the champion with the net that the game began with. Return None unless both are rated."""
+    then = find_start_strength(learner, 0.0)
+    now = list_strengths(learner).get(learner.champion or "")
+    return None if then is None or now is None else judge_gain(then, now, ConfigKey.parse(learner.game).players)
 
 
 @cache_until_nets_change
-def count_plateau_tests(learner: Learner) -> float:
-    """Count the tests that have failed since the game last made progress. A near miss counts as half a test."""
-    return _count_failed_tests(learner, _list_plateau_nets(learner))
+def find_gains(learner: Learner, rental_began_at: float = 0.0) -> Sequence[Reign]:
+    """Return the promotions, oldest first, that are a gain over the previous gain and over the start of their period.
+
+    A rental begins a new period, so that it gets no credit for earlier progress.
+    """
+    players = ConfigKey.parse(learner.game).players
+    strengths = list_strengths(learner)
+    gains = []
+    latest = None
+    for since, until in ((0.0, rental_began_at), (rental_began_at, inf)):
+        start = previous = find_start_strength(learner, since)
+        for reign in (reign for reign in list_surviving_reigns(learner) if since < reign.at <= until):
+            strength = strengths.get(reign.sha256)
+            latest = strength or latest
+            if reign.kind == "gate" and reign.elo is not None:  # on the old scale, only the gate measures a champion
+                gains.append(reign)
+            elif strength is None or start is None or previous is None:
+                continue
+            elif all(judge_gain(baseline, strength, players).is_gain for baseline in (start, previous)):
+                gains.append(reign)
+                previous = strength
+
+    def is_lost(gain: Reign) -> bool:
+        strength = strengths.get(gain.sha256)
+        return bool(strength and latest and judge_gain(strength, latest, players).outcome is Outcome.LOSS)
+
+    return [gain for gain in gains if not is_lost(gain)]
 
 
 @cache_until_nets_change
@@ -122,27 +107,14 @@ def failed_candidate_streak(learner: Learner) -> int:
     return count
 
 
-def _smallest_gain_elo(rating: LadderRating, reference: LadderRating) -> float:
-    """Return the smallest difference that counts as a gain.
-
-    The ratings' margins would overstate its error, because they include errors of the opponents that both share.
-    """
-    variance = 0.0
-    for match in (rating.vs_bundled, reference.vs_bundled):
-        games = 2 * match.games  # a rating rests on two matches of this length
-        if games:  # the Elo of the bundled net is exact
-            variance += 1 / (games * match.even_share * (1 - match.even_share))
-    return max(GAIN_MIN_ELO, GAIN_STANDARD_ERRORS * ELO_PER_UNIT * sqrt(variance))
-
-
 def _find_last_progress(learner: Learner) -> NetRecord | None:
-    """Return the latest champion that is at most UNCONFIRMED_MAX promotions after a confirmed gain or the start."""
+    """Return the latest champion that is at most SMALL_STEPS_MAX promotions after a gain or the start."""
     reigns = list_surviving_reigns(learner)
     if not reigns:
         return None
-    gains = find_confirmed_gains(learner)
-    confirmed_index = reigns.index(gains[-1]) if gains else 0
-    index = min(confirmed_index + UNCONFIRMED_MAX, len(reigns) - 1)
+    gains = find_gains(learner)
+    gain_index = reigns.index(gains[-1]) if gains else 0
+    index = min(gain_index + SMALL_STEPS_MAX, len(reigns) - 1)
     return learner.nets.get(reigns[index].sha256)
 
 
@@ -190,21 +162,3 @@ def _count_samples(learner: Learner, nets: Iterable[NetRecord]) -> int:
         if net.job is not None and net.parent in learner.nets:
             samples += max(0, net.samples_total - learner.nets[net.parent].samples_total)
     return samples
-
-
-def list_surviving_reigns(learner: Learner) -> list[Reign]:
-    """The first reign of each champion, without those that a return to an earlier champion has undone."""
-    first_reigns = {reign.sha256: reign for reign in reversed(learner.reigns)}
-    digests: list[str] = []
-    for reign in list_reigns_since_adoption(learner):
-        if reign.sha256 in digests:
-            del digests[digests.index(reign.sha256) :]
-        digests.append(reign.sha256)
-    return [first_reigns[sha256] for sha256 in digests]
-
-
-def is_stronger(rating: EloEstimate | None, other: EloEstimate | None) -> bool:
-    """Whether the whole interval of a rating lies above that of another."""
-    if rating is None or other is None or rating.bound == "upper" or other.bound == "lower":
-        return False
-    return rating.elo - rating.margin > other.elo + other.margin

@@ -5,27 +5,43 @@ decide neither the gate nor rollbacks, but may let the bundled net replace a cha
 """
 
 from collections.abc import Collection
+from typing import NamedTuple
 
 from managers.deciders.decision import Decision, backoff_condition, failure_streak, wait_condition
 from managers.deciders.learning.evaluation_budget import evaluation_cooldown_s, is_short_of_cores
+from managers.deciders.learning.measured_gains import find_gains
 from managers.deciders.scheduling.job_resources import LARGE_BOARDS
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
 from managers.state.records.ladder_ratings import LINKS_MAX, RatingLink, RatingTask
 from managers.state.records.learners import Learner, Reign
+from managers.state.records.rating_lookups import find_start_strength, list_strengths
 from managers.state.records.tasks import GauntletOutcome
 from managers.state.reducers.apply_command import derive_seed
+from managers.state.schema import VERDICT_SCHEMA
 from ringrift_core.config.schema import Settings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.ladder import ladder_rungs
 from ringrift_core.players.names import NEWEST_EXPERT, VERSIONED_EXPERTS
+from ringrift_core.players.strangers import list_strangers
 
 RATING_PRIORITY = 85  # above the loop's gauntlets; below canaries, and gauntlets that a person waits for
-SMALL_BOARD_GAMES = 200  # games per opponent, which measure a win rate to within 7 points
-SHORT_RATING_GAMES = 100  # within 10 points; for scarce cores, if several copies of an opponent search in each game
-LARGE_BOARD_GAMES = 64  # these measure it to within 12 points; a game there costs up to twenty times as much
+SHORT_RATING_GAMES = 100  # per opponent, where cores are scarce and several copies of it search in each game
+LONG_MATCH_FACTOR = 4  # halves the error against the bundled net
 LINK_STEP_ELO = 100.0  # distance between two links; each link adds its error, so a chain should have few
 LINK_GAP_ELO_MAX = 150.0  # a net so far ahead is a link itself, or its successor might get only a bound
+
+
+class MatchLengths(NamedTuple):
+    """The games of a rating."""
+
+    opponent: int  # against each rung
+    strangers: int  # the most that all strangers play together
+
+
+def choose_match_lengths(game: str) -> MatchLengths:
+    """Choose the default lengths. A game on a large board costs up to twenty times as much, so they play few."""
+    return MatchLengths(64, 180) if ConfigKey.parse(game).board_type in LARGE_BOARDS else MatchLengths(200, 2000)
 
 
 class RatingScheduler:
@@ -78,7 +94,28 @@ class RatingScheduler:
             no_net_baseline=not _has_passed_no_net_baseline(state, learner, reign),
             seed=derive_seed(f"{self._settings.seed}/rating/{reign.sha256}", state.seq),
         )
+        if state.schema_version >= VERDICT_SCHEMA:
+            task = self._add_test_of_gain(task, state, has_failed=has_failed)
         return Decision((Enqueue(task=task, priority=RATING_PRIORITY, attempts_max=self._settings.jobs.attempts_max),))
+
+    def _add_test_of_gain(self, task: RatingTask, state: ClusterState, *, has_failed: bool) -> RatingTask:
+        """Add the baselines, and the matches that may follow. Settings that limit a match limit these too."""
+        learner = state.learner(task.game)
+        began_at = state.rental_began_at
+        strengths = list_strengths(learner)
+        nets = [find_start_strength(learner, since) for since in (0.0, began_at)]
+        nets += [strengths.get(gain.sha256) for gain in find_gains(learner, began_at)[-1:]]
+        baselines = {net.sha256: net for net in nets if net and (net.vs_strangers or not has_failed)}
+        baselines.pop(task.model, None)
+
+        games_max = self._settings.evaluation.rating_games or self._settings.evaluation.games_max
+        long_match_games = LONG_MATCH_FACTOR * task.games
+        stranger_games = choose_match_lengths(task.game).strangers
+        if games_max is not None:
+            long_match_games = min(long_match_games, games_max)
+            stranger_games = min(stranger_games, games_max * len(list_strangers(task.game)))
+        lengths = {"long_match_games": long_match_games, "stranger_games": stranger_games}
+        return task.model_copy(update={"baselines": tuple(baselines.values()), **lengths})
 
     def _cooldown_s(self, state: ClusterState, game: str, reign: Reign, now: float) -> float:
         """Seconds until the previous rating has taken only its share of the time."""
@@ -93,13 +130,9 @@ class RatingScheduler:
         evaluation = self._settings.evaluation
         if evaluation.rating_games is not None:
             return evaluation.rating_games
-        key = ConfigKey.parse(game)
-        if key.board_type in LARGE_BOARDS:
-            games = LARGE_BOARD_GAMES
-        elif key.players > 2 and is_short_of_cores(state, self._settings):
-            games = SHORT_RATING_GAMES
-        else:
-            games = SMALL_BOARD_GAMES
+        games = choose_match_lengths(game).opponent
+        if ConfigKey.parse(game).players > 2 and is_short_of_cores(state, self._settings):
+            games = min(games, SHORT_RATING_GAMES)
         return min(games, evaluation.games_max or games)
 
 

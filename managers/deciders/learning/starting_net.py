@@ -8,17 +8,16 @@ players. Such a net passes its gauntlet long before one that begins with games o
 
 from collections.abc import Collection, Iterator, Mapping
 
-from managers.deciders.audit.withdrawn_ratings import without_withdrawn_ratings
+from managers.deciders.audit.valid_ratings import with_valid_ratings
 from managers.deciders.decision import wait_condition
 from managers.deciders.learning.growth import can_serve
-from managers.deciders.learning.measured_gains import list_surviving_reigns
 from managers.runtime.condition import Condition, ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Promote
 from managers.state.records.adopted_nets import BundledNet, is_bundled_net
 from managers.state.records.ladder_ratings import LadderRating
 from managers.state.records.learners import Learner, NetRecord, NetStatus
-from managers.state.records.rating_lookups import result_against_bundled
+from managers.state.records.rating_lookups import list_surviving_reigns, result_against_bundled
 from managers.state.schema import NotFinalizedError
 from ringrift_core.config.schema import Settings
 from ringrift_core.game.board_types import SHAPES
@@ -67,7 +66,7 @@ def needs_bundled_net(state: ClusterState, game: str, settings: Settings) -> boo
     """Whether the bundled net should become champion, because the game has none or a measurably weaker one."""
     if settings.selfplay.bootstrap != "expert" or state.schema_version < BundledNet.SINCE:
         return False
-    learner = without_withdrawn_ratings(state).learner(game)
+    learner = with_valid_ratings(state).learner(game)
     if learner.champion is None:
         return True
     result = result_against_bundled(learner, learner.champion)
@@ -127,7 +126,7 @@ def list_related_champions(state: ClusterState, game: str) -> list[tuple[str, st
     not come from more players. A larger board changes less than another player does, so the nearest number of players
     comes first.
     """
-    state = without_withdrawn_ratings(state)
+    state = with_valid_ratings(state)
     learner = state.learner(game)
     if _has_pending_import(learner):
         return []

@@ -6,7 +6,7 @@ failed), free (its share of free cores) and locality (how much of the job's game
 node that has not run such a job counts as fast; where the job computes on GPUs, one without a free GPU counts as slow.
 """
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import islice
 from statistics import median
@@ -136,22 +136,30 @@ class NodeSelector:
                 reasons.setdefault(node, reason)
 
         # For a limited time, keep a node from testing its own work, provided that another node can do it.
-        interested_node, reason = self._conflict_of_interest(job)
-        is_new = self._state.now - job.queued_at < OTHER_NODE_WAIT_S
-        if interested_node is not None and is_new and self._has_alternative(interested_node, reasons):
-            reasons.setdefault(interested_node, reason)
+        if self._state.now - job.queued_at < OTHER_NODE_WAIT_S:
+            for interested_node, reason in self._list_conflicts_of_interest(job):
+                if interested_node is not None and self._has_alternative(interested_node, reasons):
+                    reasons.setdefault(interested_node, reason)
         return reasons
 
-    def _conflict_of_interest(self, job: Job) -> tuple[str | None, str]:
-        """The node whose work a job is to confirm, if there is one, and why another node should do the job."""
-        if isinstance(job.task, tasks.GauntletTask):
-            trainer = node_that_trained_net(self._state, job.game, job.task.candidate)
-            return trainer, "it trained the net, so another machine will test it"
-        reports = self._state.learner(job.game).job_games if job.kind == "canary" else ()
-        last_node = reports[-1].node if reports else None
-        if last_node is not None and self._state.is_guest(last_node):
-            return last_node, "it played the champion's last test games, so another machine will play the next ones"
-        return None, ""
+    def _list_conflicts_of_interest(self, job: Job) -> Iterator[tuple[str | None, str]]:
+        """Yield the nodes whose work a job is to confirm, the most important first, and why another should do it."""
+        state = self._state
+        if job.task.kind == "gauntlet":
+            trainer = node_that_trained_net(state, job.game, job.task.candidate)
+            yield trainer, "it trained the net, so another machine will test it"
+        elif job.task.kind == "rating":
+            for earlier in islice(state.jobs.finished_for_game(job.game, "rating"), 1):
+                if earlier.task.kind == "rating" and earlier.task.model == job.task.model and earlier.outcome:
+                    yield earlier.node, "it has rated the net before, so another machine will repeat that"
+            trainer = node_that_trained_net(state, job.game, job.task.model)
+            if trainer is not None and state.is_guest(trainer):
+                yield trainer, "it trained the net, so another machine will rate it"
+        elif job.kind == "canary":
+            reports = state.learner(job.game).job_games
+            last_node = reports[-1].node if reports else None
+            if last_node is not None and state.is_guest(last_node):
+                yield last_node, "it played the champion's last test games, so another machine will play the next ones"
 
     def _has_alternative(self, node: str, refused: Collection[str]) -> bool:
         """Whether another machine can do a job in place of `node`.

@@ -117,10 +117,7 @@ def _plateau_headline(status: NodeStatus, problems: Sequence[AdviceEntry]) -> He
 
 
 def _improved_headline(status: NodeStatus, _problems: Sequence[AdviceEntry]) -> Headline | None:
-    """Say which games have earned a new champion recently, if several are trained.
-
-    Passing the gate is enough for this, so the text leaves it to the summary to call a game stronger.
-    """
+    """Say which games have earned a new champion with a gain recently, if several are trained."""
     champions = _champions_newest_first(status)
     improved_games = [game for game, champion in champions if _has_improved_recently(champion, status.at)]
     if len(status.games) < 2 or not improved_games:

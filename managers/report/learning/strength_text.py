@@ -16,6 +16,10 @@ def describe_strength(champion: ChampionStatus, name: str = "") -> str:
     """Return a clause such as `v4 wins 38 % against the bundled net (31-45 %, 200 games), Elo 1890 ± 40`."""
     result = champion.unrated_text if champion.vs_bundled is None else champion.vs_bundled.summary
     clause = f"{name or champion_label(champion)} {result}".rstrip()
-    if champion.elo is not None:
-        return f"{clause}, Elo {format_champion_elo(champion)}"
-    return clause if result else f"{clause}, not rated yet"  # nodes of 0.4.0 give no reason
+    if champion.elo is None:
+        return clause if result else f"{clause}, not rated yet"  # nodes of 0.4.0 give no reason
+    clause += f", Elo {format_champion_elo(champion)}"
+    verdict = champion.verdict
+    if verdict is None or not verdict.figures:
+        return clause
+    return f"{clause}; its gain is {verdict.outcome} ({verdict.figures})"

@@ -1,7 +1,9 @@
 """Builds the ClusterSummary of a period. Trends come from the same measurements that size and end a rental."""
 
+from dataclasses import replace
+
 from managers.cluster.learning_duties import DUTY_OF_JOB
-from managers.deciders.audit.withdrawn_ratings import without_withdrawn_ratings
+from managers.deciders.audit.valid_ratings import with_valid_ratings
 from managers.deciders.learning.limits import CANDIDATES_STUCK
 from managers.deciders.learning.measured_gains import has_levelled_off
 from managers.rental.cluster_view import GameProgress
@@ -22,12 +24,14 @@ from managers.report.summary.records import (
     LearningTrend,
     RentalStage,
     StrengthChange,
+    StrengthComparison,
     SummaryStatement,
     parse_period,
 )
 from managers.report.summary.strength import compare_strength, describe_strength_changes
 from managers.report.text_format import count_with_noun, format_ago
 from managers.runtime.condition import ConditionType
+from ringrift_core.evaluation.ratings.gains import Outcome
 
 STALL_TYPES = frozenset({ConditionType.PROMOTION_STALLED, *(duty.condition_type for duty in DUTY_OF_JOB.values())})
 UNIT_NAMES = {"m": "minute", "h": "hour", "d": "day"}
@@ -39,6 +43,7 @@ CHANGE_TEXTS = {
     StrengthChange.UNRATED: "not measured yet",
     StrengthChange.NO_CHAMPION: "no champion yet",
 }
+OUTCOME_TEXTS = {Outcome.UNCONFIRMED: "stronger (unconfirmed)", Outcome.CONTRADICTED: "no gain against strangers"}
 TREND_TEXTS = {
     LearningTrend.GAINING: "still gaining",
     LearningTrend.UNCLEAR: "no clear trend",
@@ -50,7 +55,8 @@ TREND_TEXTS = {
 
 def build_summary(inputs: SummaryInputs, period: str = DEFAULT_PERIOD) -> ClusterSummary:
     """Build the summary; call it in a thread. Raises InvalidArgumentError for an unknown period."""
-    state = without_withdrawn_ratings(inputs.state)
+    state = with_valid_ratings(inputs.state)
+    inputs = replace(inputs, state=state)
     status = inputs.status
     if period == DEFAULT_PERIOD and not inputs.budget_set_at:
         period = "all"
@@ -70,7 +76,7 @@ def build_summary(inputs: SummaryInputs, period: str = DEFAULT_PERIOD) -> Cluste
             GameSummary(
                 **dict(comparison),
                 game=game.game,
-                change_text=CHANGE_TEXTS[comparison.change],
+                change_text=_label_change(comparison),
                 trend=trend,
                 trend_text=TREND_TEXTS[trend],
                 dollars=dollars_by_game.get(game.game, 0.0) if dollars_by_game else None,
@@ -90,6 +96,11 @@ def build_summary(inputs: SummaryInputs, period: str = DEFAULT_PERIOD) -> Cluste
         recommendation=recommendation,
         games=tuple(games),
     )
+
+
+def _label_change(comparison: StrengthComparison) -> str:
+    text = CHANGE_TEXTS[comparison.change]
+    return text if comparison.verdict is None else OUTCOME_TEXTS.get(comparison.verdict.outcome, text)
 
 
 def _summarize_strength(inputs: SummaryInputs, games: list[GameSummary]) -> SummaryStatement:

@@ -10,6 +10,7 @@ from managers.state.printable_line import Line, LongLine
 from managers.state.records.base import StateRecord
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult
+from ringrift_core.evaluation.ratings.gains import Verdict
 
 DEFAULT_PERIOD = "budget"
 PERIOD_UNITS_S = {"m": MINUTE_S, "h": HOUR_S, "d": DAY_S}
@@ -72,6 +73,7 @@ class StrengthComparison(StateRecord):
     new_champions: int = 0  # without the bundled net, and without champions that were rolled back
     is_partial: bool = False  # the period began before the oldest champion that the state remembers
     curve: tuple[WinRatePoint, ...] = ()
+    verdict: Verdict | None = None  # the source of `change`; null without two rated nets to compare
 
 
 class GameSummary(StrengthComparison):

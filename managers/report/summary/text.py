@@ -27,5 +27,7 @@ def format_summary(summary: ClusterSummary) -> str:
     for game in summary.games:
         if game.now is not None:
             start = "" if game.then is None else f"{100 * game.then.share:.0f} % to "
-            lines.append(f"{game.game}: {start}{format_win_rate(game.now)}, {game.change_text}, {game.trend_text}")
+            line = f"{game.game}: {start}{format_win_rate(game.now)}, {game.change_text}, {game.trend_text}"
+            figures = "" if game.verdict is None else game.verdict.figures
+            lines.append(f"{line} ({figures})" if figures else line)
     return "\n".join(lines)

@@ -5,9 +5,11 @@ from typing import Annotated, Literal, Self
 from pydantic import Field, model_validator
 
 from managers.state.records.base import Count, Digest, Game, Name, StateRecord, Time
-from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloEstimate, ExpertName
+from managers.state.schema import VERDICT_SCHEMA, field_added_in_schema
+from ringrift_core.evaluation.ratings.estimates import EloEstimate, ExpertName, NetStrength, StrangerResult
 
 LINKS_MAX = 2  # most former champions that one rating job plays against
+BASELINES_MAX = 3
 
 
 class RatingLink(StateRecord, EloEstimate):
@@ -16,6 +18,14 @@ class RatingLink(StateRecord, EloEstimate):
     SINCE = 3
 
     sha256: Digest
+
+
+class RatingBaseline(StateRecord, NetStrength):
+    """An earlier net over which a gain would count."""
+
+    SINCE = VERDICT_SCHEMA
+
+    sha256: Digest | None  # None for a bundled net that has never been champion
 
 
 class RatingTask(StateRecord):
@@ -32,16 +42,29 @@ class RatingTask(StateRecord):
     quick: bool = False  # play only the bundled net, unless that gives only a bound
     no_net_baseline: bool  # False: the gate has shown that the net beats the search without a net
     seed: Count
+    baselines: Annotated[tuple[RatingBaseline, ...], Field(max_length=BASELINES_MAX)] = field_added_in_schema(
+        VERDICT_SCHEMA, ()
+    )
+    long_match_games: Annotated[int, Field(ge=0, le=2000)] = field_added_in_schema(VERDICT_SCHEMA, 0)
+    stranger_games: Annotated[int, Field(ge=0, le=4000)] = field_added_in_schema(VERDICT_SCHEMA, 0)
+
+    @property
+    def net_digests(self) -> list[str | None]:
+        """The nets that may play: the champion, the links, and the baselines that strangers have yet to meet."""
+        unmet = (baseline.sha256 for baseline in self.baselines if baseline.vs_strangers is None)
+        return [self.model, *(link.sha256 for link in self.links), *unmet]
 
 
-class RatingResult(StateRecord, EloEstimate):
+class RatingResult(StateRecord, NetStrength):
     """What a rating job has measured."""
 
     SINCE = 3
 
-    games: Count  # total games against the bundled net, rungs and links
-    vs_bundled: BundledNetResult
-    fails_no_net_baseline: bool = False
+    vs_strangers: StrangerResult | None = field_added_in_schema(VERDICT_SCHEMA, None)
+    # What the strangers won against the task's baselines, if they had not met them before.
+    baseline_strangers: Annotated[dict[Digest, StrangerResult], Field(max_length=BASELINES_MAX)] = (
+        field_added_in_schema(VERDICT_SCHEMA, {})
+    )
 
 
 class RatingOutcome(RatingResult):
@@ -61,3 +84,4 @@ class LadderRating(RatingResult):
 
     at: Time
     node: Name | None  # the node that played the games
+    is_first: bool = field_added_in_schema(VERDICT_SCHEMA, default=False)  # only a first one is ever repeated

@@ -31,7 +31,7 @@ from managers.state.records.jobs import Job, JobEndCause, JobStatus
 from managers.state.records.ladder_ratings import LadderRating, RatingOutcome
 from managers.state.records.run_history import RunHistory, apply_ratings
 from managers.state.refusals import CommandRefused, RefusalCode
-from managers.state.schema import field_added_in_schema
+from managers.state.schema import VERDICT_SCHEMA, field_added_in_schema
 from ringrift_core.config.field_types import NetSize
 from ringrift_core.config.settings_sections import SyncStrategyName
 from ringrift_core.evaluation.elo_conversion import elo_to_win_rate
@@ -518,9 +518,12 @@ def replace_ratings(learner: Learner, ratings: tuple[tasks.AgentRating, ...], se
     return rated.model_copy(update={"search_gain": max(-ELO_MAX, min(ELO_MAX, after.elo - before.elo))})
 
 
-def add_ladder_rating(learner: Learner, sha256: str, outcome: RatingOutcome, node: str | None, at: float) -> Learner:
+def add_ladder_rating(
+    learner: Learner, sha256: str, outcome: RatingOutcome, node: str | None, at: float, schema: int = 3
+) -> Learner:
     """Record the rating of a champion, in place of an earlier one."""
-    rating = LadderRating(at=at, node=node, **outcome.model_dump(exclude={"kind"}))
+    is_first = schema >= VERDICT_SCHEMA and sha256 not in learner.ladder_ratings
+    rating = LadderRating(at=at, node=node, is_first=is_first, **outcome.model_dump(exclude={"kind"}))
     ratings = append_bounded(learner.ladder_ratings, sha256, rating, REIGNS_MAX)
     return learner.model_copy(update={"ladder_ratings": ratings})
 

@@ -258,7 +258,7 @@ def required_nets(task: Task) -> tuple[str, ...]:
         case CanaryTask():
             players = [task.model, *task.opponents]
         case RatingTask():
-            players = [task.model, *(link.sha256 for link in task.links)]
+            players = task.net_digests
         case TrialTask():
             players = [*task.required_net_digests]
         case TrainingChildTask():

@@ -203,7 +203,6 @@ def _cancel_orphaned_child_jobs(change: WorkingState) -> None:
 def _complete_job(change: WorkingState, payload: commands.Complete) -> None:
     change.update(jobs=queue.complete(change.state.jobs, payload.job, payload.fence, payload.outcome, change.now))
     _add_job_transition(change, TransitionKind.JOB_SUCCEEDED, payload.job)
-
     job = change.state.jobs.finished[payload.job]
     learner = change.state.learner(job.game)
     match job.task, payload.outcome:
@@ -216,7 +215,8 @@ def _complete_job(change: WorkingState, payload: commands.Complete) -> None:
             learner = learners.add_canary_results(learner, task, outcome, job.node, change.now)
             change.set_learner(learners.count_canary_job_games(learner, task, job.node, failed=False, at=change.now))
         case RatingTask() as task, RatingOutcome() as outcome:
-            change.set_learner(learners.add_ladder_rating(learner, task.model, outcome, job.node, change.now))
+            schema = change.state.schema_version
+            change.set_learner(learners.add_ladder_rating(learner, task.model, outcome, job.node, change.now, schema))
         case tasks.TrialTask() as task, tasks.TrialOutcome() as outcome:
             change.state = experiment_commands.complete_trial(change.state, job, task, outcome, change.now)
         case _:

@@ -17,6 +17,7 @@ from managers.state.records.members import Member, NodeTrustOrigin
 from managers.state.records.tokens import AdminTokenRecord, GuestInvitation, ViewToken
 from managers.state.records.withdrawals import add_withdrawal
 from managers.state.refusals import CommandRefused, RefusalCode
+from managers.state.schema import VERDICT_SCHEMA
 
 T = TypeVar("T")
 Node = TypeVar("Node", Member, GuestInvitation)
@@ -28,6 +29,9 @@ def add_invitation(state: ClusterState, payload: Invite, now: float) -> ClusterS
     invitation = GuestInvitation(**payload.model_dump(exclude={"kind"}), created_at=now)
     if payload.origin is NodeTrustOrigin.RENTED and state.schema_version >= LAST_RENTAL_SCHEMA:
         state = state.model_copy(update={"last_rental_at": now})
+        has_fleet = any(map(state.is_rented, (*state.members, *state.invitations)))
+        if not has_fleet and state.schema_version >= VERDICT_SCHEMA:
+            state = state.model_copy(update={"rental_began_at": now})
     return state.model_copy(update={"invitations": {**state.invitations, payload.node: invitation}})
 
 

@@ -107,6 +107,9 @@ def format_forecast(forecast: "CostForecast") -> list[str]:
             f"about {forecast.hours:.1f} hours, for {forecast.dollars:.2f} of the {forecast.remaining_dollars:.2f} "
             "dollars left in the budget"
         )
+    if forecast.spending_rule:
+        duration += ", from the first gain and while gains continue"
+        notes.insert(0, f"spending:  {one_line(forecast.spending_rule)}")
     return [
         f"machines:  {forecast.machines} of at most {forecast.max_nodes}, ordered in about "
         f"{ceil(forecast.ordering_minutes)} min{condition}",

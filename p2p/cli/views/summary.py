@@ -4,11 +4,12 @@ from rich.console import Group, RenderableType
 from rich.table import Table as Grid
 from rich.text import Text
 
-from managers.report.summary.records import ClusterSummary
+from managers.report.summary.records import ClusterSummary, GameSummary
 from managers.report.summary.text import format_win_rate, list_statements
 from p2p.cli.views.responsive_table import TerminalTable
 
 WIN_RATE_NOTE = "Wins are against the bundled net, with 95 % intervals; an equal net wins 1 in 2, 3 or 4, by players."
+GAIN_NOTE = "Elo is the change in this period. Strangers are players that share no weights with the nets."
 COST_NOTE = "The cost is split by each game's time on rented machines."
 
 
@@ -28,22 +29,32 @@ def render_summary(summary: ClusterSummary) -> RenderableType:
         return Group(answers, "")
 
     has_costs = any(game.dollars is not None for game in summary.games)
-    notes = [WIN_RATE_NOTE, COST_NOTE] if has_costs else [WIN_RATE_NOTE]
+    notes = [WIN_RATE_NOTE, GAIN_NOTE, COST_NOTE] if has_costs else [WIN_RATE_NOTE, GAIN_NOTE]
     return Group(answers, "", _render_games(summary), Text("\n".join(notes), "dim"), "")
 
 
 def _render_games(summary: ClusterSummary) -> TerminalTable:
-    headings = ("game", "wins then", "wins now", "result", "new champions", "cost", "trend")
+    headings = ("game", "wins then", "wins now", "result", "Elo", "vs strangers", "new champions", "cost", "trend")
     table = TerminalTable(*headings, right={"new champions", "cost"})
     for game in summary.games:
-        elo_change = "" if game.elo_change is None else f", {game.elo_change:+.0f} Elo"
         table.add_row(
             game.game,
             None if game.then is None else format_win_rate(game.then),
             None if game.now is None else format_win_rate(game.now),
-            game.change_text + elo_change,
+            game.change_text,
+            *_format_gains(game),
             game.new_champions,
             None if game.dollars is None else f"${game.dollars:,.2f}",
             game.trend_text,
         )
     return table
+
+
+def _format_gains(game: GameSummary) -> tuple[str | None, str | None]:
+    """Format the change against the bundled net, and that against strangers."""
+    verdict = game.verdict
+    if verdict is None or not (verdict.figures or game.elo_change):
+        return None, None
+    if verdict.are_strangers_too_weak:
+        return str(verdict.change), "cannot tell"
+    return str(verdict.change), None if verdict.stranger_change is None else str(verdict.stranger_change)

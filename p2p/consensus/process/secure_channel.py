@@ -32,8 +32,8 @@ from p2p.auth.node_key import KEY_BYTES, SIGNATURE_BYTES, NodeKey, verify_signat
 from ringrift_core.errors import RingriftError
 
 # Oldest and newest supported protocol version. From 2 on an idle group sends less (raft/heartbeat_pacer.py).
-VERSIONS = (1, 4)
-VERSION_BY_SCHEMA = {1: 1, 2: 3, 3: 4}  # the oldest protocol version whose nodes support a state schema
+VERSIONS = (1, 5)
+VERSION_BY_SCHEMA = {1: 1, 2: 3, 3: 4, 4: 5}  # the oldest protocol version whose nodes support a state schema
 HELLO_DOMAIN = "ringrift-raft/1"  # no other protocol begins with this
 PROOF_DOMAIN = b"ringrift-raft-proof/1"  # so that no signature made for another purpose is a valid proof
 KEYS_DOMAIN = b"ringrift-raft-keys/1"

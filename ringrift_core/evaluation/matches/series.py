@@ -81,8 +81,9 @@ class MatchSeries:
 
     @property
     def chunks_at_once(self) -> int:
-        """How many consecutive chunks fill the batches of the device that runs the first agent's net."""
-        return GPU_CHUNKS if self.one.evaluator is not None and self.one.evaluator.on_gpu else 1
+        """How many consecutive chunks fill the batches of the device that runs the agents' nets."""
+        is_on_gpu = any(agent.evaluator is not None and agent.evaluator.on_gpu for agent in (self.one, self.other))
+        return GPU_CHUNKS if is_on_gpu else 1
 
     def play(self, first: int, last: int) -> list[MatchGameRecord]:
         """Return the games of the blocks first .. last - 1. Play and store them, unless they are stored already."""

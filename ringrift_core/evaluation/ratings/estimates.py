@@ -1,4 +1,4 @@
-"""What a rating says about a net: its Elo on the ladder, and its direct result against the bundled net.
+"""What a rating says about a net: its Elo on the ladder, and its results against the bundled net and strangers.
 
 Job reports, the replicated state and HTTP responses share these records. Loads no kernels.
 """
@@ -8,12 +8,17 @@ from typing import Annotated, Literal, Self
 
 from pydantic import BaseModel, ConfigDict, Field, model_validator
 
+from ringrift_core.evaluation.elo_conversion import win_rate_to_elo
+
 # "old" is a cluster's joint fit of its own matches, which is not comparable with any other rating.
 EloScale = Literal["ladder", "old"]
 EloBound = Literal["lower", "upper"]
 ExpertName = Annotated[str, Field(pattern="^expert-v[0-9]{1,3}$")]
 Share = Annotated[float, Field(ge=0, le=1)]
 ELO_MAX = 1e5
+# The largest Elo gap that a match can measure. Above an 85 % win rate, the result depends on how the weaker side loses
+# rather than on the gap.
+DISTANCE_MAX = win_rate_to_elo(0.85)
 BOUND_PREFIXES = {None: "", "lower": "at least ", "upper": "at most "}
 
 
@@ -72,6 +77,36 @@ class BundledNetResult(BaseModel):
         if self.even_share < 1 / 2:
             details += f"; an equal net wins {100 * self.even_share:.0f} %"
         return f"wins {100 * self.share:.0f} % against the bundled net ({details})"
+
+
+class StrangerResult(BaseModel):
+    """The games of all strangers against copies of one net. Each stranger plays equally many."""
+
+    model_config = ConfigDict(frozen=True, extra="forbid")
+
+    strangers: Annotated[tuple[Annotated[str, Field(pattern="^[a-z0-9:-]{1,40}$")], ...], Field(max_length=8)]
+    games: Annotated[int, Field(ge=1, le=1_000_000)]
+    wins: Annotated[int, Field(ge=0)]  # of the strangers
+
+    @model_validator(mode="after")
+    def _check_wins(self) -> Self:
+        if self.wins > self.games:
+            raise ValueError("the strangers have more wins than games")
+        return self
+
+    @property
+    def share(self) -> float:
+        """The strangers' win rate."""
+        return self.wins / self.games
+
+
+class NetStrength(EloEstimate):
+    """Everything that has been measured about a net's strength."""
+
+    games: Annotated[int, Field(ge=0, lt=1 << 62)]  # against the bundled net, rungs and links
+    vs_bundled: BundledNetResult
+    vs_strangers: StrangerResult | None = None
+    fails_no_net_baseline: bool = False
 
 
 def format_elo(elo: float, margin: float | None, bound: EloBound | None = None, scale: EloScale = "ladder") -> str:

@@ -8,13 +8,10 @@ import numpy as np
 from scipy.optimize import brentq
 
 from ringrift_core.evaluation.confidence_intervals import Z, design_effect
-from ringrift_core.evaluation.elo_conversion import ELO_PER_UNIT, elo_to_win_rate, win_rate_to_elo
+from ringrift_core.evaluation.elo_conversion import ELO_PER_UNIT, elo_to_win_rate
 from ringrift_core.evaluation.matches.significance import count_games, count_wins
-from ringrift_core.evaluation.ratings.estimates import EloBound, EloEstimate
+from ringrift_core.evaluation.ratings.estimates import DISTANCE_MAX, EloBound, EloEstimate
 
-# The largest Elo gap that a match can measure. Above an 85 % win rate, the result depends on how the weaker side loses
-# rather than on the gap.
-DISTANCE_MAX = win_rate_to_elo(0.85)
 NEAREST = 2  # a net is rated against this many opponents, those nearest to it in Elo
 SEARCH_RANGE_ELO = 2000.0
 

@@ -285,7 +285,10 @@ class FakeNode:
         attempt.outcome = self._outcome(attempt.job)
         yield self.machines.start_s
         if isinstance(task, RatingTask):
-            yield from self.sharing.play_match(attempt, attempt.outcome.games, work)
+            # A stranger's game has fewer simulations, and took about half the time in measurements.
+            results = (attempt.outcome.vs_strangers, *attempt.outcome.baseline_strangers.values())
+            stranger_games = sum(result.games for result in results if result)
+            yield from self.sharing.play_match(attempt, attempt.outcome.games + stranger_games // 2, work)
             return
         if isinstance(task, CanaryTask):
             yield from self.sharing.play_match(attempt, task.games * len(task.opponents), work)

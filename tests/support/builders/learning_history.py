@@ -3,6 +3,7 @@
 from typing import Self
 
 from managers.state.records.learners import Learner, NetRecord, NetStatus, Reign, add_ladder_rating, with_net
+from ringrift_core.evaluation.elo_conversion import elo_to_win_rate
 from ringrift_core.players.ladder import EXPERT_ELOS
 from tests.support.builders.cluster_state import GAME, rating_outcome
 
@@ -12,7 +13,7 @@ RUN_SAMPLES = 3_000_000
 class LearningHistory:
     """Begins with a supplied champion. Elo is relative to the bundled net, and None leaves a champion unrated."""
 
-    def __init__(self, start_elo: float | None = 0, games: int = 200) -> None:
+    def __init__(self, start_elo: float | None = 0, games: int = 800) -> None:
         self.learner = Learner(game=GAME)
         self._games = games
         self._crown(self._add_net(RUN_SAMPLES, job=None), "manual", start_elo)
@@ -41,9 +42,11 @@ class LearningHistory:
         reign = Reign(sha256=net.sha256, seq=net.version, at=net.at, kind=kind, replaced=None, evidence=None, reason="")
         self.learner = self.learner.model_copy(update={"reigns": (*self.learner.reigns, reign)})
         if elo is not None:
-            direct = rating_outcome(0, wins=100).vs_bundled.model_dump() | {
+            wins = round(self._games * elo_to_win_rate(elo))
+            direct = rating_outcome(0).vs_bundled.model_dump() | {
                 "games": self._games,
-                "wins": self._games // 2,
+                "wins": wins,
+                "share": wins / self._games,
             }
             outcome = rating_outcome(EXPERT_ELOS[GAME] + elo, vs_bundled=direct)
             self.learner = add_ladder_rating(self.learner, net.sha256, outcome, None, net.at)

@@ -23,9 +23,11 @@ from managers.state.records.ladder_ratings import LadderRating
 from managers.state.records.learners import Learner, NetRecord, NetStatus, Reign
 from ringrift_core.config.schema import BOARD_TYPES, Settings
 from ringrift_core.evaluation.confidence_intervals import clopper_pearson
-from ringrift_core.evaluation.elo_conversion import elo_to_win_rate
+from ringrift_core.evaluation.elo_conversion import elo_to_win_rate, win_rate_after_drop
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult
 from ringrift_core.players.ladder import EXPERT_ELOS
+from ringrift_core.players.names import NEWEST_EXPERT
+from ringrift_core.players.strangers import find_bundled_strength
 from tests.support.builders.cluster_state import StateBuilder
 
 HOUR_S = 3600.0
@@ -43,7 +45,7 @@ def rating_for_wins(game: str, wins: int) -> LadderRating:
     share = wins / RATING_GAMES
     low, high = clopper_pearson(wins, RATING_GAMES)
     result = BundledNetResult(
-        opponent="expert-v2", games=RATING_GAMES, wins=wins, share=share, low=low, high=high, even_share=1 / players
+        opponent=NEWEST_EXPERT, games=RATING_GAMES, wins=wins, share=share, low=low, high=high, even_share=1 / players
     )
     elo = EXPERT_ELOS[game] + 400 * log10((players - 1) * share / (1 - share))
     return LadderRating(elo=elo, margin=45, games=2 * RATING_GAMES, vs_bundled=result, at=0, node=None)
@@ -94,15 +96,24 @@ class Night:
     def adopt(self, game: str, hour: float = 0.01) -> str:
         """Make the bundled net champion."""
         digest = self.add_net(game, hour, NetStatus.PROMOTED, job=None, gauntlet=None)
-        result = BundledNetResult.for_bundled_net("expert-v2", int(game[-2]))
+        result = BundledNetResult.for_bundled_net(NEWEST_EXPERT, int(game[-2]))
         rating = LadderRating(elo=EXPERT_ELOS[game], margin=30, games=0, vs_bundled=result, at=0, node=None)
         self.crown(game, digest, hour, "bundled", rating)
         return digest
 
-    def promote(self, game: str, hour: float, wins: int | None, kind: str = "gate") -> str:
-        """Add a champion, which is unrated if `wins` is None."""
+    def promote(
+        self, game: str, hour: float, wins: int | None, kind: str = "gate", stranger_elo: float | None = None
+    ) -> str:
+        """Add a champion, which is unrated if `wins` is None. Strangers find it so far above the bundled net."""
         digest = self.add_net(game, hour, NetStatus.PROMOTED)
-        self.crown(game, digest, hour, kind, None if wins is None else rating_for_wins(game, wins))
+        rating = None if wins is None else rating_for_wins(game, wins)
+        if stranger_elo is not None:
+            before = find_bundled_strength(game).vs_strangers
+            after = before.model_copy(
+                update={"wins": round(before.games * win_rate_after_drop(before.share, stranger_elo))}
+            )
+            rating = rating.model_copy(update={"vs_strangers": after})
+        self.crown(game, digest, hour, kind, rating)
         return digest
 
     def train(self, game: str, elo_gains: Sequence[float], failed_tests: int = 0) -> None:
@@ -110,7 +121,8 @@ class Night:
         self.adopt(game)
         step_h = (4 if failed_tests else 8.5) / max(1, len(elo_gains))
         for number, elo in enumerate(elo_gains, 1):
-            self.promote(game, number * step_h, round(RATING_GAMES * elo_to_win_rate(elo, int(game[-2]))))
+            wins = round(RATING_GAMES * elo_to_win_rate(elo, int(game[-2])))
+            self.promote(game, number * step_h, wins, stranger_elo=elo / 2)
         for number in range(1, failed_tests + 1):
             self.add_net(game, 4 + 4 * number / failed_tests, NetStatus.NOT_PASSED, arch="micro")
 

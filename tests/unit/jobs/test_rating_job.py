@@ -9,27 +9,30 @@ import pytest
 from managers.jobs.outcome_parser import parse_outcome
 from managers.jobs.spec_builder import build_job_spec
 from managers.machine.node_folder import NodeFolder
-from managers.state.records.ladder_ratings import RatingLink, RatingTask
+from managers.state.records.ladder_ratings import RatingBaseline, RatingLink, RatingTask
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.gate.verification import check_match
 from ringrift_core.evaluation.matches.match_file import read_rated_matches
+from ringrift_core.evaluation.ratings import champion_rating
 from ringrift_core.evaluation.ratings.estimates import EloEstimate
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs import rating
 from ringrift_core.jobs.spec import RatingSpec
 from ringrift_core.players.ladder import REFERENCE, ladder_rungs
 from ringrift_core.players.names import EXPERT_V1, EXPERT_V2, expert_net_path
-from tests.support.builders.cluster_state import A, B, StateBuilder
+from ringrift_core.players.strangers import list_strangers
+from tests.support.builders.cluster_state import A, B, StateBuilder, rating_outcome
 from tests.unit.evaluation.match_fixtures import weak
 
 GAME = "square8_2p"
+FIGURES = {"elo", "margin", "games", "vs_bundled"}
 
 
 def prepare(root, **changes):
     folder = NodeFolder(root)
     folder.net(A).parent.mkdir(parents=True)
-    for net in A, B:
-        folder.net(net).symlink_to(expert_net_path(ConfigKey.parse(GAME), EXPERT_V1))
+    for net, name in (A, EXPERT_V1), (B, EXPERT_V2):
+        folder.net(net).symlink_to(expert_net_path(ConfigKey.parse(GAME), name))
     cluster = StateBuilder()
     task = RatingTask(game=GAME, model=A, bundled=EXPERT_V2, games=2, no_net_baseline=False, seed=1)
     job = cluster.job(cluster.enqueue(task.model_copy(update=changes)))
@@ -72,6 +75,25 @@ def test_a_link_plays_like_a_rung_and_adds_its_error(tmp_path, monkeypatch):
     assert play(spec)["margin"] > 5000
 
 
+@pytest.mark.parametrize(("baseline_elo", "has_gained"), [(0, True), (5000, False)])
+def test_strangers_meet_a_champion_and_its_baseline_only_after_a_gain(tmp_path, monkeypatch, baseline_elo, has_gained):
+    monkeypatch.setattr(champion_rating, "rate_against_nearest", play_only_the_bundled_net)
+    baseline = RatingBaseline(sha256=B, **rating_outcome(baseline_elo, wins=1).model_dump(include=FIGURES))
+    job, spec = prepare(tmp_path, baselines=(baseline,), stranger_games=4)
+    done = play(spec)
+    outcome = parse_outcome(job, done)
+    results = [outcome.vs_strangers, *outcome.baseline_strangers.values()]
+    expected = [(list_strangers(GAME), 4)] * 2 if has_gained else [None]
+    assert [result and (result.strangers, result.games) for result in results] == expected
+    assert done["model"] not in outcome.baseline_strangers
+    assert play(spec, lambda: True) == done
+
+
+def play_only_the_bundled_net(_opponents, bundled, _games, play_chunk, quick):
+    play_chunk(bundled)
+    return EloEstimate(elo=2000, margin=50)
+
+
 def test_an_unknown_bundled_net_is_refused(tmp_path):
     with pytest.raises(InvalidArgumentError, match="expert-v99 is not on this release's ladder"):
         play(prepare(tmp_path, bundled="expert-v99")[1])
@@ -86,7 +108,7 @@ def test_a_match_grows_by_chunks_to_whole_blocks_and_reports_its_progress(tmp_pa
         assert [sum(play_chunk(bundled)) for _ in range(2)] == [2, 3]
         return EloEstimate(elo=1000, margin=50)
 
-    monkeypatch.setattr(rating, "rate_against_nearest", play_two_chunks)
+    monkeypatch.setattr(champion_rating, "rate_against_nearest", play_two_chunks)
     monkeypatch.setattr(rating, "load_agent", lambda *_, **__: weak())
     monkeypatch.setattr(rating, "_passes_ablations", lambda *_: passes)
     monkeypatch.setattr(rating, "CHUNK_GAMES", 4)

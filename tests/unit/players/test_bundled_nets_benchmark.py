@@ -18,12 +18,6 @@ def test_only_the_trained_net_is_stronger_and_its_games_are_not_played_again(tmp
     assert measure("expert-v2", "random") == result
 
 
-def test_a_worthless_net_does_worse_against_the_unrelated_opponent(tmp_path, monkeypatch):
-    monkeypatch.setattr(bundled_nets, "UNRELATED_OPPONENT", "heuristic:16")  # its search is most of the cost
-    result = bundled_nets.measure_unrelated(KEY, ["random", "expert-v2"], games=16, sims=64, log=tmp_path / "log")
-    assert result["difference"] + result["margin"] < 0
-
-
 def test_a_worthless_net_loses_from_the_empty_board_in_every_seat(tmp_path):
     result = bundled_nets.measure_seats(KEY, ["random", "expert-v2"], games=54, sims=16, log=tmp_path / "log")
     assert max(result["wins_by_seat"]) < result["games_per_seat"] / 2

@@ -4,12 +4,15 @@ from managers.rental.spending_history import SpendingHistory
 from managers.report.summary.builder import build_summary
 from managers.report.summary.inputs import SummaryInputs
 from managers.report.summary.records import Recommendation
-from p2p.cli.views.summary import COST_NOTE, WIN_RATE_NOTE, render_summary
+from p2p.cli.views.summary import COST_NOTE, GAIN_NOTE, WIN_RATE_NOTE, render_summary
+from ringrift_core.evaluation.ratings.gains import EloChange, Verdict
 from tests.support.builders.champion_ratings import bundled_result
 from tests.support.builders.cluster_state import GAME, single_node
 from tests.support.builders.settings import build_settings
 from tests.support.builders.statuses import PLAIN
 from tests.unit.cli.harness import render_lines
+
+NOTES = (WIN_RATE_NOTE, GAIN_NOTE)
 
 
 def show(**game_fields):
@@ -27,10 +30,16 @@ def test_without_ratings_the_summary_ends_with_the_next_command():
 
 
 def test_a_rated_game_has_a_row_and_costs_are_explained_if_there_are_any():
-    assert show(now=bundled_result(60))[-2:] == [f"{GAME} - 60 % (53-67) stronger 0 - rising", WIN_RATE_NOTE]
-    lines = show(then=bundled_result(40), now=bundled_result(60), elo_change=140, dollars=12.5)
-    assert lines[-3:] == [
-        f"{GAME} 40 % (33-47) 60 % (53-67) stronger, +140 Elo 0 $12.50 rising",
-        WIN_RATE_NOTE,
+    assert show(now=bundled_result(60))[-3:] == [f"{GAME} - 60 % (53-67) stronger - - 0 - rising", *NOTES]
+    verdict = Verdict(
+        outcome="confirmed",
+        change=EloChange(elo=140, margin=50),
+        is_direct=True,
+        stranger_change=EloChange(elo=60, margin=30),
+    )
+    lines = show(then=bundled_result(40), now=bundled_result(60), verdict=verdict, dollars=12.5)
+    assert lines[-4:] == [
+        f"{GAME} 40 % (33-47) 60 % (53-67) stronger +140 ± 50 +60 ± 30 0 $12.50 rising",
+        *NOTES,
         COST_NOTE,
     ]

@@ -135,15 +135,15 @@ def test_an_unknown_or_outdated_deadline_is_assumed_to_be_the_latest_possible(fi
 
 
 @pytest.mark.parametrize("is_watched", [True, False])
-def test_only_time_and_money_that_were_watched_can_end_a_rental_for_lack_of_gains(is_watched):
+def test_only_time_that_was_watched_can_end_a_rental_for_lack_of_gains(is_watched):
     cluster = ClusterView(progress={"hex8_2p": GameProgress()})
-    machine = build_running(offered=5, listed=5, deadline=NOW + 5 * HOUR)
+    machine = build_running(offered=1, listed=1, deadline=NOW + 11 * HOUR)
     ledger = follow_gains(build_ledger(machine, plan=plan_with(budget_dollars=50)), cluster, NOW)
-    step_s = 240 if is_watched else 14_400
-    for after_s in range(step_s, 14_401, step_s):
-        ledger = list_later(ledger, MachineStatus.RUNNING, 5, after_s)
-    assert ledger.spent_dollars == pytest.approx(20)
-    assert (follow_gains(ledger, cluster, NOW + 4 * HOUR).end is not None) == is_watched
+    step_s = 240 if is_watched else 36_000
+    for after_s in range(step_s, 36_001, step_s):
+        ledger = list_later(ledger, MachineStatus.RUNNING, 1, after_s)
+    assert ledger.spent_dollars == pytest.approx(10)
+    assert (follow_gains(ledger, cluster, NOW + 10 * HOUR).end is not None) == is_watched
 
 
 @pytest.mark.parametrize(

@@ -7,18 +7,18 @@ import pytest
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.rental.auto_scaling import AutoScaler, count_useful_machines
 from managers.rental.cluster_view import ClusterView, GameProgress
-from managers.rental.gain_tracking import count_earned_machines, follow_gains
-from managers.rental.ledger import GainTracking, RentalEndCause, RentalPhase
-from managers.rental.limits import SURPLUS_S, release_unneeded
+from managers.rental.gain_tracking import count_allowed_machines, follow_gains
+from managers.rental.ledger import RentalEndCause, RentalPhase
+from managers.rental.limits import SURPLUS_S, release_over_limits, release_unneeded
+from managers.rental.offer_ranking import MatchedOffer
 from managers.rental.view_builder import RenterObservations, build_cluster_view
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import SetRentalPauses
 from ringrift_core.config.schema import Settings
-from tests.support.builders.cluster_state import GAME
 from tests.support.builders.learning_history import LearningHistory
 from tests.support.builders.rented_fleet import MeteredFleet
-from tests.unit.managers.rental.ledger_harness import HOUR, LedgerHarness
-from tests.unit.managers.rental.ledger_records import NOW, build_ledger, build_rental, plan_with
+from tests.unit.managers.rental.ledger_harness import HOUR, WISH, LedgerHarness
+from tests.unit.managers.rental.ledger_records import NOW, build_ledger, plan_with
 
 GAMES = ("hex8_2p", "square8_2p")
 
@@ -29,11 +29,19 @@ class TrackedRental(LedgerHarness):
     def __init__(self, machines: int = 2) -> None:
         super().__init__()
         self.change_plan(max_nodes=100, max_dollars_per_hour=50, budget_dollars=50)
-        for number in range(machines):
-            self.join(f"m{number}")
+        self.add_machines(machines)
         self.view = ClusterView(work="selfplay", progress=dict.fromkeys(GAMES, GameProgress()))
         self.poll()
         self.later(1)
+
+    def add_machines(self, count: int) -> None:
+        for _ in range(count):
+            self.join(f"m{len(self.ledger.rentals)}")
+
+    def gain(self, game: str) -> None:
+        self.poll(1)
+        self.later(1)
+        self.report(game, gain_times=(self.now,))
 
     def change_plan(self, **values) -> None:
         self.ledger = self.ledger.model_copy(update={"plan": self.ledger.plan.model_copy(update=values)})
@@ -52,73 +60,103 @@ class TrackedRental(LedgerHarness):
         return sum(rental.phase is RentalPhase.JOINED for rental in self.ledger.rentals.values())
 
 
-@pytest.mark.parametrize(("age_s", "useful"), [(0, 3), (HOUR, 2)])
+@pytest.mark.parametrize(("age_s", "useful"), [(0, 16), (HOUR, 2)])
 def test_only_a_gain_of_this_rental_lets_the_fleet_grow(age_s, useful):
     rental = TrackedRental()
     rental.report(GAMES[0], gain_times=(rental.now - age_s,))
     assert count_useful_machines(rental.ledger, rental.view) == useful
 
 
-@pytest.mark.parametrize(("gains", "other_champions", "counts"), [(1, 4, True), (1, 40, False), (2, 40, True)])
-def test_a_single_gain_among_many_champions_is_taken_for_chance(gains, other_champions, counts):
+def test_each_game_has_sixteen_machines_for_three_hours_after_its_gain():
     rental = TrackedRental()
-    rental.report(GAMES[1], rated_champions=other_champions)
-    rental.report(GAMES[0], gain_times=(rental.now,) * gains, rated_champions=gains)
-    assert (rental.ledger.gains.renewed_at == rental.now) == counts
-    assert (count_useful_machines(rental.ledger, rental.view) > 2) == counts
+    rental.gain(GAMES[0])
+    rental.poll(2 * HOUR)
+    rental.gain(GAMES[1])
+    assert count_useful_machines(rental.ledger, rental.view) == 32
+    rental.poll(HOUR)
+    assert count_useful_machines(rental.ledger, rental.view) == 16
 
 
-@pytest.mark.parametrize(("gains", "failed_tests", "earned"), [(2, 0, 4), (5, 0, 16), (3, 1, 4), (1, 1, 0)])
-def test_a_game_earns_machines_by_its_gains_and_failed_tests(gains, failed_tests, earned):
+def test_a_gain_that_is_taken_back_earns_nothing():
     rental = TrackedRental()
-    rental.poll(dollars=200)
-    rental.report(GAMES[0], gain_times=(rental.now,) * gains, failed_tests=failed_tests)
-    assert count_useful_machines(rental.ledger, rental.view) == 2 + earned
+    rental.gain(GAMES[0])
+    rental.report(GAMES[0])
+    assert count_useful_machines(rental.ledger, rental.view) == 2
 
 
-@pytest.mark.parametrize(("gaining_games", "useful"), [(GAMES[:1], 4), (GAMES, 9)])
-def test_no_machines_are_ordered_that_would_soon_be_released(gaining_games, useful):
+@pytest.mark.parametrize(("budget", "machines"), [(5, 2), (50, 10), (500, 16)])
+def test_a_rental_spends_a_tenth_of_its_allowance_per_hour_but_has_two_machines(budget, machines):
+    rental = TrackedRental(1)
+    rental.poll(dollars=100)
+    rental.change_plan(budget_dollars=rental.ledger.spent_dollars + budget)
+    rental.gain(GAMES[0])
+    rental.list("m0")
+    offers = [MatchedOffer(WISH, rental.offer(is_pool=True))]
+    count = count_useful_machines(rental.ledger, rental.view) - 1
+    assert 1 + len(AutoScaler(rental.settings).select_offers(rental.ledger, offers, count, rental.now)[0]) == machines
+
+
+@pytest.mark.parametrize(("budget", "revision", "working"), [(50, 1, 10), (100, 0, 10), (21, 0, 4)])
+def test_a_gaining_fleet_outlasts_new_terms_as_far_as_the_allowance_pays(budget, revision, working):
     rental = TrackedRental()
-    for game in gaining_games:
-        rental.report(game, gain_times=(rental.now,) * 3)
-    assert count_useful_machines(rental.ledger, rental.view) == useful
-
-
-@pytest.mark.parametrize(("failed_tests", "working"), [(1, 10), (2, 2)])
-def test_the_fleet_outlasts_the_stake_while_most_games_are_gaining(failed_tests, working):
-    rental = TrackedRental(10)
-    for game in GAMES:
-        rental.report(game, gain_times=(rental.now,), failed_tests=failed_tests)
-    rental.poll(60, dollars=9)
+    rental.gain(GAMES[0])
+    rental.add_machines(8)
+    rental.change_plan(budget_dollars=budget)
+    rental.poll(1, settings_revision=revision)
+    rental.ledger = release_over_limits(rental.ledger, rental.settings, rental.now)
     assert rental.working_count == working
 
 
-@pytest.mark.parametrize(
-    ("dollars", "has_stalled", "failed_tests", "has_ended"),
-    [(9, True, 1, True), (7, True, 1, False), (9, False, 1, False), (9, True, 0.5, False)],
-)
-def test_renting_ends_when_the_stake_is_spent_and_all_games_have_failed(dollars, has_stalled, failed_tests, has_ended):
+def test_without_a_gain_two_machines_work_for_ten_hours_even_if_every_game_has_stalled():
     rental = TrackedRental()
-    rental.report(GAMES[0], failed_tests=8, stalled_since=rental.now if has_stalled else 0.0)
-    rental.report(GAMES[1], failed_tests=failed_tests)
-    rental.poll(dollars=dollars)
-    assert (rental.ledger.end is not None) == has_ended
-
-
-def test_without_any_tests_the_fleet_shrinks_and_renting_ends_after_two_stakes():
-    rental = TrackedRental(10)
-    rental.poll(600, dollars=1)
-    assert rental.working_count == 10
-    rental.poll(4 * HOUR, dollars=9)
-    assert (rental.working_count, rental.ledger.end) == (2, None)
-    rental.poll(dollars=7)
+    for game in GAMES:
+        rental.report(game, stalled_since=rental.now, untested_since=rental.now)
+    rental.poll(9.9 * HOUR)
+    assert (rental.working_count, rental.ledger.end, rental.ledger.paused_games) == (2, None, ())
+    rental.poll(0.1 * HOUR)
     assert rental.ledger.end.cause is RentalEndCause.NO_GAINS
 
 
-def test_expensive_machines_get_time_for_their_tests():
+def test_time_without_machines_does_not_count():
     rental = TrackedRental()
-    rental.poll(HOUR, dollars=20)
+    rental.ledger = rental.ledger.with_rentals_closed(*rental.ledger.rentals.values())
+    rental.later(12 * HOUR)
+    rental.look()
+    rental.add_machines(1)
+    rental.poll()
     assert rental.ledger.end is None
+
+
+@pytest.fixture
+def finishing():
+    """The only gain is three hours old, and a test is pending."""
+    rental = TrackedRental()
+    rental.gain(GAMES[0])
+    rental.add_machines(8)
+    rental.report(GAMES[1], untested_since=rental.now + HOUR)
+    rental.poll(3 * HOUR - 1)
+    assert rental.working_count == 10
+    rental.poll(1)
+    assert (rental.working_count, rental.ledger.end) == (2, None)
+    rental.poll(600)
+    return rental
+
+
+def test_renting_ends_when_the_pending_tests_show_no_gain_and_waits_for_no_newer_net(finishing):
+    finishing.report(GAMES[1], untested_since=finishing.now)
+    assert finishing.ledger.end.cause is RentalEndCause.NO_GAINS
+
+
+def test_renting_continues_when_a_pending_test_shows_a_gain(finishing):
+    finishing.gain(GAMES[1])
+    assert (count_useful_machines(finishing.ledger, finishing.view), finishing.ledger.end) == (16, None)
+
+
+def test_a_test_that_never_ends_gets_three_more_hours(finishing):
+    finishing.poll(2.5 * HOUR)
+    assert finishing.ledger.end is None
+    finishing.poll(0.5 * HOUR)
+    assert finishing.ledger.end.cause is RentalEndCause.NO_GAINS
 
 
 def test_the_proof_is_named_before_the_limit_of_gains():
@@ -129,19 +167,21 @@ def test_the_proof_is_named_before_the_limit_of_gains():
 
 
 def test_the_setting_turns_the_rules_off():
-    rental = TrackedRental(10)
-    rental.report(GAMES[0], stalled_since=rental.now)
-    rental.poll(5 * HOUR, dollars=30, progress=None)
+    rental = TrackedRental()
+    rental.report(GAMES[0], failed_at=rental.now)
+    rental.poll(progress=None)
+    rental.add_machines(8)
+    rental.poll(12 * HOUR, dollars=30)
     assert (rental.working_count, rental.ledger.end, rental.ledger.paused_games) == (10, None, ())
 
 
-@pytest.mark.parametrize(("event", "cause"), [("stalled_since", "no_gains"), ("failed_at", "learning_broken")])
-def test_renting_ends_when_all_games_are_paused_and_resumes_afresh(event, cause):
+@pytest.mark.parametrize("event", ["stalled_since", "failed_at"])
+def test_renting_ends_when_learning_is_broken_and_resumes_afresh(event):
     rental = TrackedRental()
-    rental.report(GAMES[0], stalled_since=rental.now)
+    rental.report(GAMES[0], failed_at=rental.now)
     assert (rental.ledger.paused_games, rental.ledger.end) == (GAMES[:1], None)
     rental.report(GAMES[1], **{event: rental.now})
-    assert rental.ledger.end.cause == cause
+    assert rental.ledger.end.cause is RentalEndCause.LEARNING_BROKEN
 
     rental.ledger = rental.ledger.with_renting_resumed()
     rental.poll(1)
@@ -151,6 +191,7 @@ def test_renting_ends_when_all_games_are_paused_and_resumes_afresh(event, cause)
 @pytest.mark.parametrize(("budget", "revision", "paused"), [(50, 0, GAMES[:1]), (60, 0, ()), (50, 1, ())])
 def test_a_new_budget_or_changed_settings_end_a_pause(budget, revision, paused):
     rental = TrackedRental()
+    rental.gain(GAMES[1])
     rental.report(GAMES[0], stalled_since=rental.now)
     rental.change_plan(budget_dollars=budget)
     rental.poll(1, settings_revision=revision)
@@ -158,7 +199,9 @@ def test_a_new_budget_or_changed_settings_end_a_pause(budget, revision, paused):
 
 
 def test_machines_above_the_useful_number_are_drained_if_the_bottleneck_lasts():
-    rental = TrackedRental(6)
+    rental = TrackedRental()
+    rental.gain(GAMES[0])
+    rental.add_machines(4)
     rental.poll(useful_machines=4)
     assert rental.working_count == 6
     rental.poll(SURPLUS_S)
@@ -182,41 +225,8 @@ def test_elo_that_the_owner_had_for_free_is_not_counted(start_elo, elo, bought):
     assert build_cluster_view(state, Settings(), RenterObservations()).trained_elo == bought
 
 
-def follow_second_budget(dollars, spent, progress, **fields):
-    """A budget of `dollars` was set four hours ago, when the cluster had already spent 100."""
-    since = NOW - 4 * 3600
-    gains = GainTracking(
-        since=since,
-        renewed_at=since,
-        budget_dollars=100 + dollars,
-        settings_revision=0,
-        start_dollars=100,
-        renewed_dollars=100,
-        machines=2,
-    )
-    ledger = build_ledger(
-        build_rental(), gains=gains, past_dollars=100 + spent, plan=plan_with(budget_dollars=100 + dollars), **fields
-    )
-    return follow_gains(ledger, ClusterView(progress=progress), NOW)
-
-
-@pytest.mark.parametrize(
-    ("dollars", "spent", "has_ended"), [(50, 15, False), (50, 16, True), (500, 39, False), (500, 40, True)]
-)
-def test_the_stake_depends_on_the_present_budget_and_not_on_earlier_spending(dollars, spent, has_ended):
-    assert (follow_second_budget(dollars, spent, {}).end is not None) == has_ended
-    assert follow_second_budget(dollars, spent, {}, end_all_at=NOW).end is None
-
-
-def test_the_latest_gain_renews_the_stake_from_what_had_been_spent_at_its_promotion():
-    gains = follow_second_budget(50, 4, {GAME: GameProgress(gain_times=(NOW - 9000, NOW - 7200, NOW - 3600))}).gains
-    assert (gains.renewed_dollars, gains.gained_at) == (103, {GAME: NOW - 3600})
-    assert gains.machines == 12  # 3 dollars as before and a stake of 8, for 1.75 hours at half a dollar
-
-
 def test_gains_are_not_tracked_without_machines_or_a_budget():
     view = ClusterView(progress={})
-    emptied = follow_second_budget(50, 4, {}).model_copy(update={"rentals": {}})
-    assert follow_gains(emptied, view, NOW) == emptied
-    assert count_earned_machines(emptied.with_renting_resumed(), view) == 2
-    assert count_earned_machines(build_ledger(plan=plan_with(budget_dollars=0)), view) is None
+    ledger = build_ledger(plan=plan_with(budget_dollars=50))
+    assert (follow_gains(ledger, view, NOW), count_allowed_machines(ledger, view)) == (ledger, 2)
+    assert count_allowed_machines(build_ledger(plan=plan_with(budget_dollars=0)), view) is None

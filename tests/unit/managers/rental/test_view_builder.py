@@ -150,14 +150,27 @@ def test_failing_selfplay_blocks_a_game_only_if_no_other_machine_plays_it(task, 
     assert view_snapshot(learner, make_ended_job(task, status="failed")).progress[GAME].failed_at == failed_at
 
 
-@pytest.mark.parametrize(("how", "rated"), [("gate", 2), ("manual", 0)])
-def test_progress_counts_gains_of_trained_nets_and_ratings_of_tested_ones(how, rated):
-    learner = make_learner(
-        make_net(A, job=None), champions=[A, B, C], how=how, ladder_ratings={A: make_rating(1300), B: make_rating(1500)}
-    )
-    progress = view_snapshot(learner).progress[GAME]
-    assert (progress.gain_times, progress.rated_champions) == ((3600,), rated)
+@pytest.mark.parametrize(("job", "gain_times"), [("training-1", (3600,)), (None, ())])
+def test_progress_counts_only_the_gains_of_nets_that_were_trained_here(job, gain_times):
+    ratings = {A: make_rating(1300), B: make_rating(1500, share=0.75)}
+    learner = make_learner(make_net(B, job=job), champions=[A, B, C], ladder_ratings=ratings)
+    assert view_snapshot(learner).progress[GAME].gain_times == gain_times
     assert view_snapshot(make_learner()).elo == 0
+
+
+@pytest.mark.parametrize(
+    ("is_rated", "newer_net", "untested_since"),
+    [
+        (False, {"status": "not passed", "gauntlet": "e" * 16}, 10),
+        (True, {"status": "not passed", "gauntlet": "e" * 16}, 0),
+        (True, {"status": "passed", "gauntlet": "e" * 16}, 20),
+        (True, {"status": "unjudged"}, 20),
+    ],
+)
+def test_a_test_is_pending_until_a_net_has_failed_or_is_a_rated_champion(is_rated, newer_net, untested_since):
+    nets = make_net(A, at=10, gauntlet="e" * 16, status="promoted"), make_net(B, at=20, **newer_net)
+    learner = make_learner(*nets, champions=[A], ladder_ratings={A: make_rating(1300)} if is_rated else {})
+    assert view_snapshot(learner).progress[GAME].untested_since == untested_since
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,7 @@ from managers.state.commands import CommandEnvelope, decode, encode
 from managers.state.records.base import TEXT_MAX
 from managers.state.records.experiments import ExperimentArm
 from managers.state.records.jobs import Job
-from managers.state.records.ladder_ratings import RatingLink, RatingTask
+from managers.state.records.ladder_ratings import RatingBaseline, RatingLink, RatingTask
 from managers.state.records.learners import Learner, NetRecord, SelfplayCount, TimestampedCanaryResults
 from managers.state.records.tasks import (
     AblationResult,
@@ -102,10 +102,16 @@ def full() -> ClusterState:
     cluster.do(asked.ChangeSettings(expected=0, values={"seed": 2, "games": (GAME,)}, by="me", source="set"))
     cluster.do(asked.SuspendAutoRollbacks(game=GAME, reason="two in a day"))
     links = (RatingLink(sha256=a, elo=2500, margin=50, bound="lower"),)
-    task = RatingTask(
-        game=GAME, model=b, bundled="expert-v2", links=links, games=2, quick=True, no_net_baseline=True, seed=1
+    strangers = {"strangers": ("heuristic:16",), "games": 2, "wins": 1}
+    rated = rating_outcome(
+        2600, bound="lower", fails_no_net_baseline=True, vs_strangers=strangers, baseline_strangers={a: strangers}
     )
-    cluster.complete(cluster.enqueue(task), rating_outcome(2600, bound="lower", fails_no_net_baseline=True))
+    baseline = RatingBaseline(sha256=a, **rated.model_dump(exclude={"kind", "baseline_strangers"}))
+    task = RatingTask(
+        game=GAME, model=b, bundled="expert-v2", links=links, games=2, quick=True, no_net_baseline=True, seed=1,
+        baselines=(baseline,), long_match_games=8, stranger_games=8,
+    )  # fmt: skip
+    cluster.complete(cluster.enqueue(task), rated)
     _run_experiment(cluster, a)
     _queue_everything(cluster, a)
     cluster.start_job(cluster.enqueue(task))
@@ -136,6 +142,7 @@ def _join_fully(cluster: StateBuilder) -> None:
     cluster.do(body)
     cluster.do(asked.SetSyncStrategy(game=GAME, sha256="a" * 64, strategy="broadcast"))
     cluster.do(asked.ReportTrustedAddress(node="n1", session=3, address="10.0.0.1", gpu_model="RTX 4090"))
+    cluster.invite("guest.bbbbbbbb")
     cluster.invite("guest.00000001")
     cluster.invite("guest.aaaaaaaa")
     cluster.do(asked.SetWithdrawal(node="guest.aaaaaaaa", withdrawal={"at": 5, "reason": "false games"}))

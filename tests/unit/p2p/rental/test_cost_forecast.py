@@ -36,7 +36,8 @@ REQUEST = MachineRequest(provider="runpod", max_dollars_per_hour=0.4, max_nodes=
 )
 def test_the_forecast_names_its_assumptions_and_what_limits_the_plan(changes, expected):
     settings = RentalSettings(
-        **{"machines": (REQUEST,), "max_nodes": 100, "max_dollars_per_hour": 50, "budget_dollars": 450, **changes}
+        **{"machines": (REQUEST,), "max_nodes": 100, "max_dollars_per_hour": 50, "budget_dollars": 450, **changes},
+        follow_gains=False,
     )
     assert expected in "\n".join(
         format_forecast(asyncio.run(forecast_at_live_prices(settings, 1, {}, CostReport(dollars=50))))
@@ -108,12 +109,15 @@ def test_machines_beyond_a_truncated_list_count_at_the_maximum_price(provider, m
 
 
 @pytest.mark.parametrize(
-    ("follow_gains", "machines", "is_slow"), [(True, 3, True), (True, 2, False), (False, 3, False)]
+    ("follow_gains", "budget", "games", "machines"), [(True, 50, 12, 10), (True, 500, 2, 32), (False, 50, 12, 20)]
 )
-def test_a_slow_start_is_announced_for_a_fleet_that_has_to_earn_its_size(follow_gains, machines, is_slow):
-    settings = RentalSettings(machines=(WISH,), max_nodes=machines, follow_gains=follow_gains)
-    forecast = cost_forecast.build_forecast(settings, 1, [MatchedOffer(WISH, build_offer(is_pool=True))])
-    assert (cost_forecast.SLOW_START in forecast.notes) == is_slow
+def test_the_forecast_follows_the_spending_rule_and_prints_it(follow_gains, budget, games, machines):
+    limits = {"max_nodes": 100, "max_dollars_per_hour": budget / 5, "budget_dollars": budget}
+    settings = RentalSettings(machines=(WISH,), follow_gains=follow_gains, **limits)
+    forecast = cost_forecast.build_forecast(settings, games, [MatchedOffer(WISH, build_offer(is_pool=True))])
+    assert forecast.machines == machines
+    rule = f"for at most 10 hours (about 10.00 dollars). Then {budget / 10:.2f} dollars per hour"
+    assert (rule in "".join(format_forecast(forecast))) == follow_gains
 
 
 def test_traffic_and_the_installation_shorten_a_rental():

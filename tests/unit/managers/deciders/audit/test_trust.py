@@ -6,10 +6,11 @@ from managers.deciders.audit.trust import QUARANTINE_S, Quarantine, TrustPolicy,
 from managers.deciders.scheduling.job_dispatcher import AGEING_S, Dispatcher
 from managers.deciders.scheduling.node_selector import OTHER_NODE_WAIT_S, NodeSelector
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
-from managers.state.commands import AddNet, Assign, Complete
+from managers.state.commands import AddNet, Assign, Complete, Drain
 from managers.state.records.members import NodeTrustOrigin
 from managers.state.records.tasks import GauntletOptions, TrainingOutcome
 from p2p.membership.join.guest_tokens import create_join_token
+from tests.support.builders.champion_ratings import queue_rating
 from tests.support.builders.cluster_state import A, B, StateBuilder, selfplay, training
 from tests.support.builders.settings import build_settings
 from tests.unit.managers.deciders.snapshots import (
@@ -61,6 +62,17 @@ def test_settings_say_who_trains_and_who_judges_and_everybody_plays(cluster: Sta
     trained = cluster.enqueue(training())
     assert takers(cluster, trained, TrustPolicy.from_settings(build_settings(jobs={"trained_by": least}))) == able
     assert takers(cluster, cluster.enqueue(selfplay())) == {OWN, RENTED, INVITED}
+
+
+@pytest.mark.parametrize(("trainer", "raters"), [(RENTED, {"a", OWN}), (OWN, {"a", OWN, RENTED})])
+def test_a_guest_does_not_rate_a_net_that_it_trained(cluster: StateBuilder, trainer: str, raters: set[str]):
+    cluster.finish_gauntlet(gauntlet_of_a_net_made_by(cluster, trainer))
+    cluster.promote(A)
+    job = queue_rating(cluster)
+    assert takers(cluster, job) == raters
+    for node in ("a", OWN):
+        cluster.do(Drain(node=node))
+    assert takers(cluster, job) == {RENTED}
 
 
 def test_nobody_judges_a_net_that_it_made(cluster: StateBuilder):

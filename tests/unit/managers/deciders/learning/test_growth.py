@@ -51,7 +51,7 @@ def levelled_off(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("size", "larger_size", "gpus"), [("1x16", "nano", 0), ("nano", "micro", 0), ("small", "base", 1)]
+    ("size", "larger_size", "gpus"), [("1x16", "nano", 0), ("nano", "micro", 0), ("micro", "small", 1)]
 )
 def test_a_net_grows_after_enough_samples(size, larger_size, gpus):
     cluster = GrowingCluster(size, SAMPLES_TO_REACH[larger_size] - BATCH, gpus=gpus)

@@ -2,43 +2,63 @@
 
 import pytest
 
-from managers.deciders.learning.measured_gains import (
-    count_plateau_tests,
-    find_confirmed_gains,
-    find_gains,
-    find_stall_time,
-    has_levelled_off,
-    is_stronger,
-)
+from managers.deciders.learning.measured_gains import find_gains, find_stall_time, has_levelled_off
 from managers.state.records.learners import NetStatus
-from tests.support.builders.cluster_state import NETS, A, B
+from tests.support.builders.cluster_state import GAME, NETS, A, B
 from tests.support.builders.learning_history import LearningHistory
-from tests.unit.managers.deciders.snapshots import make_learner, make_net, make_rating
+from tests.support.builders.nights import HOUR_S, Night
+from tests.unit.managers.deciders.snapshots import make_learner, make_net
 
 
 @pytest.mark.parametrize(
     ("games", "elos", "gains"),
     [
-        (200, [], 0),
-        (200, [50], 1),
-        (64, [50], 0),
-        (2000, [20], 0),  # significant, but too small
-        (200, [20, 35, 50], 1),
-        (200, [30, -20, 25, 0, 30], 0),  # champions that beat each other in circles
-        (200, [None], 0),
+        (800, [], 0),
+        (800, [60], 1),
+        (200, [60], 0),
+        (20_000, [20], 0),  # significant, but too small
+        (800, [20, 40, 60], 1),
+        (800, [60, 80, 130], 2),
+        (800, [30, -20, 25, 0, 30], 0),  # champions that beat each other in circles
+        (800, [100, 0, None], 0),  # the gain stays lost under an unrated champion
+        (800, [None], 0),
     ],
 )
 def test_a_gain_must_show_against_frozen_opponents(games, elos, gains):
     history = LearningHistory(games=games)
     for elo in elos:
         history.promote(elo)
-    assert len(find_confirmed_gains(history.learner)) == gains
+    assert len(find_gains(history.learner)) == gains
 
 
-def test_without_ratings_the_gate_decides():
-    history = LearningHistory(start_elo=None)
-    assert not find_confirmed_gains(history.learner)
-    assert find_confirmed_gains(history.promote(None).learner)
+def test_on_the_old_scale_the_gate_decides():
+    learner = LearningHistory(start_elo=None).promote(None).learner
+    assert not find_gains(learner)
+    reigns = tuple(reign.model_copy(update={"elo": 1500}) for reign in learner.reigns)
+    assert len(find_gains(learner.model_copy(update={"reigns": reigns}))) == 1
+
+
+def find_gain_hours(night, began_h=None):
+    began_at = 0.0 if began_h is None else night.start + began_h * HOUR_S
+    return [round((gain.at - night.start) / HOUR_S) for gain in find_gains(night.learners[GAME], began_at)]
+
+
+def test_a_rental_gets_no_credit_for_earlier_progress():
+    night = Night()
+    night.adopt(GAME)
+    night.promote(GAME, 1, 115)
+    night.promote(GAME, 3, 125)
+    assert (find_gain_hours(night), find_gain_hours(night, began_h=2)) == ([3], [])
+
+
+def test_a_gain_that_strangers_contradict_does_not_count():
+    night = Night()
+    night.adopt(GAME)
+    night.promote(GAME, 1, 125, stranger_elo=8)
+    night.promote(GAME, 2, 160, stranger_elo=30)
+    assert find_gain_hours(night) == [1, 2]
+    night.promote(GAME, 3, 190, stranger_elo=-40)
+    assert find_gain_hours(night) == [1, 2]
 
 
 def test_a_size_levels_off_after_enough_tests_and_samples():
@@ -58,11 +78,6 @@ def test_a_game_stalls_only_after_a_larger_net_has_failed_too():
     assert find_stall_time(history.fail(1, size="micro").learner, can_grow=True)
 
 
-def test_a_plateau_counts_the_failures_and_near_misses_since_the_last_promotion():
-    history = LearningHistory().fail(3).promote(10).fail(1).fail(1, share=0.53)
-    assert count_plateau_tests(history.learner) == 1.5
-
-
 def test_a_long_run_gets_more_patience():
     assert not find_stall_time(LearningHistory().fail(20).promote(100).fail(8).learner, can_grow=False)
 
@@ -73,22 +88,6 @@ def test_promotions_without_rising_ratings_are_a_stall(step_elo, has_stalled):
     for step in range(12):
         history.promote(step * step_elo)
     assert bool(find_stall_time(history.learner, can_grow=False)) == has_stalled
-
-
-@pytest.mark.parametrize(("elos", "gains"), [((1000, 1100, 1110), [B]), ((1000, 1100, 1000, None), [])])
-def test_a_gain_counts_once_and_stays_lost_under_an_unrated_champion(elos, gains):
-    ratings = {net: make_rating(elo) for net, elo in zip(NETS, elos, strict=False) if elo}
-    learner = make_learner(champions=NETS[: len(elos)], how="manual", ladder_ratings=ratings)
-    assert [reign.sha256 for reign in find_gains(learner)] == gains
-
-
-def test_the_gate_confirms_gains_of_nets_that_are_too_weak_for_their_ratings():
-    learner = make_learner(champions=[A, B], ladder_ratings=dict.fromkeys((A, B), make_rating(500, share=0.01)))
-    assert len(find_confirmed_gains(learner)) == 2
-
-
-def test_no_net_is_clearly_stronger_than_a_lower_bound():
-    assert not is_stronger(make_rating(2000), make_rating(1000, bound="lower"))
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from managers.jobs.outcome_parser import fit_to_schema
 from managers.state.commands import FinalizeUpgrade, QueueGauntlet
 from managers.state.records.learners import Learner, add_ladder_rating
 from managers.state.records.rating_lookups import elo_at_promotion, search_adjusted_elo
-from managers.state.records.tasks import AblationResult
+from managers.state.records.tasks import AblationResult, required_nets
 from managers.state.versioned_codec import decode_state, encode_state
 from ringrift_core.evaluation.ratings.estimates import EloEstimate
 from ringrift_core.players.ladder import REFERENCE, ladder_rungs
@@ -59,6 +59,30 @@ def test_a_champion_is_rated_once_even_if_its_game_is_not_trained(game):
     assert queue(cluster) == []
     assert cluster.learner(game).rating(A).elo == 1900
     assert decode_state(encode_state(cluster.state)) == cluster.state
+
+
+def test_a_champion_is_compared_with_the_first_net_the_start_of_the_rental_and_the_latest_gain():
+    cluster = StateBuilder()
+    tasks = []
+    for net, wins in zip(NETS, (100, 104, 160, 160), strict=False):
+        if wins == 160:
+            cluster.invite(f"guest.1000000{len(tasks)}")  # only the first machine begins a rental
+        cluster.advance(60)
+        cluster.force_promote(net)
+        tasks.append(rate(cluster, 2000, wins=wins))
+        cluster.advance(60)
+    assert [baseline.sha256 for baseline in tasks[-1].baselines] == [None, NETS[1], NETS[2]]
+    assert required_nets(tasks[-1]) == (NETS[3], NETS[1], NETS[2])
+
+
+@pytest.mark.parametrize(
+    ("schema", "evaluation", "lengths"), [(4, {}, (800, 2000)), (4, {"rating_games": 10}, (10, 20)), (3, {}, (0, 0))]
+)
+def test_written_settings_and_the_schema_limit_the_matches_after_a_gain(schema, evaluation, lengths):
+    cluster = StateBuilder(schema=schema)
+    cluster.force_promote(A)
+    (job,) = queue(cluster, evaluation=evaluation)
+    assert (job.task.long_match_games, job.task.stranger_games) == lengths
 
 
 def test_a_paused_game_is_not_rated():

@@ -4,10 +4,26 @@ import pytest
 
 from managers.report.diagnostics.advice import build_advice
 from managers.runtime.condition import ConditionType
-from tests.support.builders.champion_ratings import build_status, rate_champion
-from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, B, C, StateBuilder, digest, rollback, single_node
+from tests.support.builders.champion_ratings import build_status, queue_rating
+from tests.support.builders.cluster_state import (
+    GAME,
+    OTHER_GAME,
+    A,
+    B,
+    C,
+    StateBuilder,
+    digest,
+    rating_outcome,
+    rollback,
+    single_node,
+)
 
 HOUR_S = 3600
+
+
+def rate_champion(cluster: StateBuilder, elo: float, **fields: object) -> None:
+    """The nets are far below the bundled one, so only their Elo compares them."""
+    cluster.complete(queue_rating(cluster), rating_outcome(elo, wins=10, **fields))
 
 
 @pytest.fixture
@@ -85,11 +101,11 @@ def test_a_forced_promotion_does_not_hide_rejected_candidates(cluster):
 
 
 def test_small_steps_without_a_gate_add_up_to_a_gain(cluster):
-    force_champions(cluster, 1730, 1760, 1790)
+    force_champions(cluster, 1740, 1780, 1820)
     assert headline_id(cluster) == "stronger"
 
 
-def test_the_gate_proves_a_gain_that_is_too_small_for_the_ratings(cluster):
+def test_passing_the_gate_alone_is_not_a_gain(cluster):
     cluster.add_champion(B)
     rate_champion(cluster, 1690)
-    assert headline_id(cluster) == "stronger"
+    assert headline_id(cluster) == "standstill"

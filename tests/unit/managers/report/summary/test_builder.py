@@ -31,9 +31,9 @@ def one_game(elo_gains=(60, 120), failed_tests=0, **settings) -> Night:
 @pytest.mark.parametrize(
     ("build_night", "strength", "dollars", "next_step"),
     [
-        (nights.good_night, "10 of 12 games got stronger.", 31.4, "Keep going: 8 games are still gaining."),
-        (nights.spent_budget, "10 of 12 games got stronger.", 49.2, "Add budget to continue: 8 games"),
-        (nights.plateau, "3 of 12 games got stronger.", 18.75, "Stop here: every game has levelled off."),
+        (nights.good_night, "10 of 12 games got stronger (2 unconfirmed).", 31.4, "Keep going: 8 games are still"),
+        (nights.spent_budget, "10 of 12 games got stronger (2 unconfirmed).", 49.2, "Add budget to continue: 8 games"),
+        (nights.plateau, "3 of 12 games got stronger (1 unconfirmed).", 18.75, "Stop here: every game has levelled"),
         (nights.broken_training, "No game got measurably stronger.", 6.1, "Fix this first: 12 games are blocked."),
     ],
 )

@@ -4,6 +4,8 @@ from math import comb
 
 import pytest
 
+from managers.rental.view_builder import measure_progress
+from managers.report.learning.strength_text import describe_strength
 from managers.report.summary.builder import build_summary
 from managers.report.summary.records import GameSummary
 from managers.report.summary.strength import CURVE_POINTS_MAX, compare_strength, describe_strength_changes
@@ -37,11 +39,49 @@ def test_36_percent_is_judged_against_the_fair_share(game, change):
     assert compare(night_with(72, game=game)).change == change
 
 
-@pytest.mark.parametrize(("kind", "rate_max"), [("gate", 0.025), ("manual", 0.002)])
-def test_null_control_a_champion_without_a_real_gain_is_rarely_called_stronger(kind, rate_max):
+@pytest.mark.parametrize("kind", ["gate", "manual"])
+def test_null_control_a_champion_without_a_real_gain_is_rarely_called_stronger(kind):
     fewest_wins = next(wins for wins in range(110, 130) if compare(night_with(wins, kind=kind)).change == "stronger")
     lucky_outcomes = sum(comb(RATING_GAMES, wins) for wins in range(fewest_wins, RATING_GAMES + 1))
-    assert lucky_outcomes / 2**RATING_GAMES < rate_max
+    assert lucky_outcomes / 2**RATING_GAMES < 0.002
+
+
+@pytest.mark.parametrize(
+    ("wins", "stranger_elo", "text", "label"),
+    [
+        (112, None, "hex8_2p did not get measurably stronger.", "no measured gain"),
+        (130, 60, "hex8_2p got stronger.", "stronger"),
+        (130, 12, "hex8_2p got stronger (unconfirmed).", "stronger (unconfirmed)"),
+        (130, -30, "hex8_2p did not get measurably stronger.", "no gain against strangers"),
+    ],
+)
+def test_status_renter_and_summary_give_one_verdict(wins, stranger_elo, text, label):
+    night = night_with()
+    night.promote(GAME, 8, wins, stranger_elo=stranger_elo)
+    inputs = night.inputs()
+    summary = build_summary(inputs)
+    champion = inputs.status.games[0].champion
+    assert (summary.strength.text, summary.games[0].change_text) == (text, label)
+    assert champion.verdict == summary.games[0].verdict
+    assert champion.verdict.figures in describe_strength(champion)
+    assert champion.verdict.figures in summary.strength.detail
+
+    earns_money = bool(measure_progress(inputs.state, inputs.settings, GAME).gain_times)
+    is_stronger = summary.games[0].change == "stronger"
+    assert earns_money == is_stronger == (champion.improved_at is not None) == label.startswith("stronger")
+
+
+def test_the_summary_of_several_games_names_what_strangers_have_not_confirmed():
+    night = Night()
+    for game, stranger_elo in ((GAME, 60), (OTHER_GAME, 12), (GAME_OF_THREE, -30)):
+        night.adopt(game)
+        night.promote(game, 1, 130, stranger_elo=stranger_elo)
+    strength = build_summary(night.inputs()).strength
+    assert strength.text == "2 of 3 games got stronger (1 unconfirmed)."
+    assert strength.detail == (
+        "The measured gain is about 110 Elo, and 10 to 60 against strangers. 3 new champions. "
+        "Not confirmed by strangers: square8_2p. Contradicted by strangers: square8_3p."
+    )
 
 
 def test_many_champions_and_a_lucky_one_among_them_are_not_a_gain():
@@ -106,12 +146,12 @@ def test_a_long_curve_keeps_both_ends():
     assert (len(curve), curve[0].share, curve[-1].share) == (CURVE_POINTS_MAX, 0.5, 0.75)
 
 
-def test_a_stronger_champion_never_shows_a_loss_of_elo():
+def test_the_change_of_elo_comes_from_the_match_that_shows_the_gain():
     night = night_with()
     digest = night.promote(GAME, 1, 130)
     ratings = night.learners[GAME].ladder_ratings
     ratings[digest] = ratings[digest].model_copy(update={"elo": rating_for_wins(GAME, 98).elo})
-    assert (compare(night).change, compare(night).elo_change) == ("stronger", None)
+    assert (compare(night).change, round(compare(night).elo_change)) == ("stronger", 108)
 
 
 def summarize_game(change, then=None, now=None, game=GAME, **fields):
@@ -168,7 +208,8 @@ def test_the_text_has_the_three_answers_and_a_line_for_each_rated_game():
     assert lines[0].startswith("Strength: 1 of 2 games got stronger.")
     assert lines[-3:] == [
         "Wins against the bundled net, with 95 % intervals:",
-        "hex8_2p: 50 % to 70 % (63-76), stronger, still gaining",
+        "hex8_2p: 50 % to 70 % (63-76), stronger, still gaining "
+        "(+147 ± 52 Elo against the bundled net, +73 ± 21 against strangers)",
         "square8_2p: 50 % to 50 %, no measured gain, no clear trend",
     ]
 
@@ -176,17 +217,15 @@ def test_the_text_has_the_three_answers_and_a_line_for_each_rated_game():
 @pytest.mark.parametrize(
     ("then", "now", "change", "elo_change"),
     [
-        ({}, {"wins": 160, "elo": 1300}, "stronger", 300),
-        ({"bound": "upper"}, {"wins": 160, "elo": 1300}, "stronger", None),
-        ({}, {"wins": 160, "elo": 1300, "bound": "lower"}, "stronger", None),
-        ({}, {"wins": 40, "elo": 700}, "weaker", -300),
-        ({}, {"wins": 40, "elo": 1300}, "weaker", None),
+        ({}, {"wins": 190, "elo": 1400}, "stronger", 400),
+        ({"bound": "upper"}, {"wins": 190, "elo": 1400}, "stronger", None),
+        ({}, {"wins": 190, "elo": 1400, "bound": "lower"}, "stronger", None),
+        ({}, {"wins": 10, "elo": 600}, "weaker", -400),
         ({}, {"wins": 95, "elo": 990}, "no_measured_gain", None),
-        ({}, {"wins": 160, "elo": 1010}, "no_measured_gain", None),
         ({"wins": 40}, {"wins": 40}, "no_measured_gain", None),
     ],
 )
-def test_a_change_of_elo_is_shown_only_if_it_is_exact_and_agrees_with_the_match(then, now, change, elo_change):
+def test_a_change_of_elo_is_shown_only_if_it_is_measured_and_not_a_bound(then, now, change, elo_change):
     night = Night()
 
     def crown(hour, wins=100, **fields):

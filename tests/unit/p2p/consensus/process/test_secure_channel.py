@@ -35,7 +35,7 @@ FRAMES = (b"one", b"", b"x" * 1000, b"last")
 
 def test_both_sides_know_each_other_and_frames_go_both_ways():
     one, other = connect_channels()
-    assert (one.version, other.version) == (4, 4)
+    assert (one.version, other.version) == (5, 5)
     for source, target in ((one, other), (other, one)):
         assert target.receive(b"".join(map(source.encrypt_frame, FRAMES))).frames == FRAMES
 
@@ -193,9 +193,9 @@ def test_another_voter_than_the_one_dialled_is_refused():
 
 def test_versions_that_do_not_meet_are_refused_and_named(monkeypatch):
     new = accepting_channel()
-    monkeypatch.setattr(module, "VERSIONS", (5, 6))
+    monkeypatch.setattr(module, "VERSIONS", (6, 7))
     with pytest.raises(
-        ChannelError, match="supports protocol versions 5 to 6, this node 1 to 4; update both to the same release"
+        ChannelError, match="supports protocol versions 6 to 7, this node 1 to 5; update both to the same release"
     ):
         run_handshake(dialing_channel(), new)
 

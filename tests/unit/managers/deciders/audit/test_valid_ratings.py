@@ -1,9 +1,10 @@
-"""What a withdrawn guest has rated decides nothing, and is not reported."""
+"""A rating decides nothing, and is not reported, if a withdrawn guest played it or if it contradicts the gate."""
 
 import pytest
 
-from managers.deciders.audit.withdrawn_ratings import without_withdrawn_ratings
+from managers.deciders.audit.valid_ratings import with_valid_ratings
 from managers.deciders.learning.rating_scheduler import RatingScheduler, choose_links
+from managers.deciders.scheduling.node_selector import NodeSelector
 from managers.rental.spending_history import SpendingHistory
 from managers.rental.view_builder import FIRST_ELO, RenterObservations, build_cluster_view
 from managers.report.summary.builder import build_summary
@@ -13,7 +14,7 @@ from managers.state.records.withdrawals import WithdrawalRecord
 from ringrift_core.config.schema import Settings
 from ringrift_core.players.ladder import ladder_rungs
 from tests.support.builders.champion_ratings import build_status
-from tests.support.builders.cluster_state import GAME, A, B, C, StateBuilder, rating_outcome
+from tests.support.builders.cluster_state import GAME, A, B, C, StateBuilder, gauntlet_outcome, rating_outcome
 
 TOP_ELO = ladder_rungs(GAME)[-1].elo
 SETTINGS = Settings(games=(GAME,))
@@ -42,7 +43,7 @@ def cluster():
 
 
 def rated_nets(cluster):
-    return list(without_withdrawn_ratings(cluster.state).learner(GAME).ladder_ratings)
+    return list(with_valid_ratings(cluster.state).learner(GAME).ladder_ratings)
 
 
 def test_a_rating_against_an_invented_link_is_hidden_too_until_the_guest_is_restored(cluster):
@@ -56,7 +57,7 @@ def test_a_rating_against_an_invented_link_is_hidden_too_until_the_guest_is_rest
 def test_the_champion_is_rated_again_without_the_invented_link(cluster):
     promote_and_rate(cluster, C, TOP_ELO + 420, "honest")
     withdraw(cluster)
-    state = without_withdrawn_ratings(cluster.state)
+    state = with_valid_ratings(cluster.state)
     assert choose_links(state.learner(GAME)) == ()
     (job,) = cluster.apply_decision(RatingScheduler(SETTINGS).decide(state, cluster.now))
     cluster.complete(job.id, rating_outcome(TOP_ELO))
@@ -73,3 +74,45 @@ def test_an_invented_gain_earns_no_money_and_is_not_shown(cluster):
     assert observe() == (TOP_ELO + 400, TOP_ELO + 400, 2)
     withdraw(cluster)
     assert observe() == (TOP_ELO - 200, None, 0)
+
+
+def queue_rating(cluster):
+    return cluster.apply_decision(RatingScheduler(SETTINGS).decide(with_valid_ratings(cluster.state), cluster.now))
+
+
+def rate_on(cluster, node, wins):
+    (job,) = queue_rating(cluster)
+    cluster.do(Complete(job=job.id, fence=cluster.start_job(job.id, node), outcome=rating_outcome(2000, wins=wins)))
+
+
+def rate_successor(wins, schema=4):
+    """The first champion won half of its games against the bundled net, and its successor 55 % against it."""
+    cluster = StateBuilder(schema=schema)
+    cluster.force_promote(A)
+    rate_on(cluster, "a", 100)
+    cluster.complete(cluster.add_candidate(B), gauntlet_outcome().model_copy(update={"champion_share": 0.55}))
+    cluster.promote(B)
+    rate_on(cluster, "b", wins)
+    return cluster
+
+
+@pytest.mark.parametrize(("wins", "is_repeated"), [(60, True), (90, False), (140, False), (168, True)])
+def test_a_rating_that_contradicts_the_gate_is_played_again(wins, is_repeated):
+    cluster = rate_successor(wins)
+    assert (B not in rated_nets(cluster), bool(queue_rating(cluster))) == (is_repeated, is_repeated)
+
+
+def test_another_machine_repeats_a_rating():
+    cluster = rate_successor(60)
+    (job,) = queue_rating(cluster)
+    assert set(NodeSelector(cluster.state).refusals(job)) == {"b"}
+
+
+def test_a_repeated_rating_stands_whatever_it_says():
+    cluster = rate_successor(60)
+    rate_on(cluster, "a", 60)
+    assert (rated_nets(cluster), queue_rating(cluster)) == ([A, B], [])
+
+
+def test_no_rating_is_repeated_until_the_upgrade_is_finalized():
+    assert rated_nets(rate_successor(60, schema=3)) == [A, B]
