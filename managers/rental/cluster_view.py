@@ -13,6 +13,7 @@ class RentedNodeActivity:
 
     is_heard: bool
     is_busy: bool = False  # runs a job that takes long to show a result, such as a training run
+    is_testing: bool = False  # runs a gauntlet or a rating
     games: int = 0  # number of games that the node has played
     is_withdrawn: bool = False  # its games failed verification
     gpu_computes: bool | None = None  # None: unknown, or no job needs a GPU
@@ -26,6 +27,7 @@ class GameProgress:
     """Whether a game is getting stronger. Times are unix seconds, and 0 if there is no such event."""
 
     gain_times: tuple[float, ...] = ()  # the promotions of nets trained here that are gains
+    is_champion_unrated: bool = False
     untested_since: float = 0.0  # when the oldest net was trained that is newer than every finished test
     stalled_since: float = 0.0  # the nets since then have failed enough tests for a pause
     failed_at: float = 0.0  # the latest failure of a kind of job that keeps failing

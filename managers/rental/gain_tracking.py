@@ -11,7 +11,8 @@ from managers.rental.ledger import HOUR_S, GainTracking, Ledger, RentalEndCause
 
 FIRST_MACHINES = 2  # one trains while the other plays, and each can test the other's nets
 FIRST_GAIN_H = 10
-NEXT_GAIN_H = 3  # a game counts as gaining for this long, and pending tests get at most as long again
+NEXT_GAIN_H = 3  # a game counts as gaining for this long
+PENDING_TESTS_H = 5  # a gauntlet and a rating on a large board fit, even on a busy machine
 SPENDING_H = 10  # a full fleet spends the allowance in one night
 MACHINES_PER_GAME = 16  # about the most that was measured to speed up one trainer
 
@@ -57,7 +58,7 @@ def follow_gains(ledger: Ledger, cluster: ClusterView, now: float) -> Ledger:
         return ledger
     if failing and games.keys() <= failing | stalled:
         return ledger.with_end(RentalEndCause.LEARNING_BROKEN, games[min(failing)].failure, now)
-    reason = _explain_end(tracking, games, now)
+    reason = _explain_end(tracking, ledger.unspent_dollars, games, now)
     return ledger.with_end(RentalEndCause.NO_GAINS, reason, now) if reason else ledger
 
 
@@ -73,7 +74,7 @@ def hourly_dollars_max(ledger: Ledger, machines: int) -> float:
     tracking = ledger.gains
     if tracking is None or machines <= FIRST_MACHINES:
         return inf
-    return (tracking.budget_dollars - tracking.start_dollars) / SPENDING_H
+    return _hourly_allowance(tracking)
 
 
 def begin_tracking(ledger: Ledger, settings_revision: int, now: float) -> GainTracking:
@@ -94,6 +95,10 @@ def begin_tracking(ledger: Ledger, settings_revision: int, now: float) -> GainTr
     )
 
 
+def _hourly_allowance(tracking: GainTracking) -> float:
+    return (tracking.budget_dollars - tracking.start_dollars) / SPENDING_H
+
+
 def _record_gains(
     tracking: GainTracking, ledger: Ledger, games: Mapping[str, GameProgress], now: float
 ) -> GainTracking:
@@ -108,7 +113,7 @@ def _record_gains(
     return tracking.model_copy(update=changes)
 
 
-def _explain_end(tracking: GainTracking, games: Mapping[str, GameProgress], now: float) -> str:
+def _explain_end(tracking: GainTracking, unspent_dollars: float, games: Mapping[str, GameProgress], now: float) -> str:
     """Return why renting ends for lack of gains, or "" if it continues."""
     wait_h = NEXT_GAIN_H if tracking.gained_at else FIRST_GAIN_H
     due_at = tracking.renewed_at + tracking.unwatched_s + wait_h * HOUR_S
@@ -117,7 +122,9 @@ def _explain_end(tracking: GainTracking, games: Mapping[str, GameProgress], now:
     if not tracking.gained_at:
         return f"the nets are not getting stronger: no game has gained in {wait_h} hours"
 
-    has_pending_test = any(0 < progress.untested_since < due_at for progress in games.values())
-    if has_pending_test and now < due_at + NEXT_GAIN_H * HOUR_S:
+    has_pending_test = any(game.is_champion_unrated or 0 < game.untested_since < due_at for game in games.values())
+    # The wait is no longer than the rest of the allowance would have lasted, so that it does not prolong the night.
+    waited_h = (now - due_at) / HOUR_S
+    if has_pending_test and waited_h < PENDING_TESTS_H and waited_h * _hourly_allowance(tracking) < unspent_dollars:
         return ""
     return f"the nets have stopped getting stronger: no game has gained for over {wait_h} hours"

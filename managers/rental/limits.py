@@ -63,9 +63,9 @@ def release_unneeded(ledger: Ledger, cluster: ClusterView, now: float) -> Ledger
             surplus_since = None
     ledger = ledger.model_copy(update={"surplus_since": surplus_since})
 
-    # Keep the machines that are training or testing a net, and then the joined and oldest ones.
-    busy_nodes = {name for name, node in cluster.nodes.items() if node.is_busy}
-    staying.sort(key=lambda rental: (rental.node_name not in busy_nodes, *_seniority(rental)))
+    # Keep the machines that are testing a net, then those that are training one, and then the joined and oldest ones.
+    importance = {name: node.is_testing + node.is_busy for name, node in cluster.nodes.items()}
+    staying.sort(key=lambda rental: (-importance.get(rental.node_name, 0), *_seniority(rental)))
     return release_machines(ledger, staying[kept_count:], now, reason)
 
 

@@ -13,7 +13,6 @@ def test_a_night_without_gains_tries_a_larger_net_on_two_machines_and_ends():
     night = run_night("flat", 50, games=1)
     state = night.fleet.sim.state
     assert night.fleet.renter.ledger.end.cause is RentalEndCause.NO_GAINS
-    assert state.rental_paused_games == ("hex8_2p",)
     assert len({net.arch for net in state.learner("hex8_2p").nets.values()}) > 1
     assert max(rented for _, rented, _, _ in night.polls) == 2
     assert all(figure.is_met for figure in list_gain_figures(night))

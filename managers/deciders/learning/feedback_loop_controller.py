@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 
 from managers.deciders.decision import Decision, backoff_condition, wait_condition
 from managers.deciders.learning.evaluation_budget import (
+    COOLDOWN_S_MAX,
     FULL_TIME_SHARE,
     describe_learning_owed,
     gauntlet_cooldown_s,
@@ -85,7 +86,8 @@ class FeedbackLoopController:
             return f"the first gauntlet starts when the net has trained on {samples:,} more samples"
         share = gauntlet_time_share(state, learner.game, self._settings.evaluation.time_share)
         ratings = state.jobs.active_for_game(learner.game, "rating")
-        if share < FULL_TIME_SHARE and any(job.status is not JobStatus.QUEUED for job in ratings):
+        is_rating = any(job.started_at is not None and now < job.started_at + COOLDOWN_S_MAX for job in ratings)
+        if share < FULL_TIME_SHARE and is_rating:  # on a large board, a rating may take as long as the next gauntlet
             return "the next gauntlet follows the rating of the champion"
         cause = f"because gauntlets and ratings may use only {share:.0%} of the time"
         if learning := describe_learning_owed(state, self._settings, learner.game, now):

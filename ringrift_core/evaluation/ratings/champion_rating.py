@@ -1,7 +1,7 @@
 """Chooses the matches of a champion's rating, each depending on the results so far. The caller plays them.
 
 1. The bundled net and the nearest rungs give the champion's Elo.
-2. If it may be stronger than a baseline, a longer match against the bundled net decides that.
+2. If it may be stronger than a baseline, longer matches decide that.
 3. If that shows a gain, strangers play until they decide or reach their cap.
 """
 
@@ -53,7 +53,9 @@ def rate_champion(plan: RatingPlan, matches: RatingMatches) -> NetStrength:
     """Play the matches that the results call for."""
     champion = _rate(plan, matches, plan.games, quick=plan.quick)
     verdicts = (judge_gain(baseline, champion, plan.players) for baseline in plan.baselines.values())
-    if plan.long_match_games > plan.games and any(map(_is_promising, verdicts)):
+    is_promising = any(verdict.change.elo > verdict.change.standard_error for verdict in verdicts)
+    # A net that is still below the bundled net gains in large steps, which short matches show.
+    if is_promising and not champion.vs_bundled.is_weaker and plan.long_match_games > plan.games:
         champion = _rate(plan, matches, plan.long_match_games, quick=True)
 
     beaten = []
@@ -74,10 +76,6 @@ def _rate(plan: RatingPlan, matches: RatingMatches, games: int, *, quick: bool) 
     play_more = partial(matches.play_chunk, games_max=games)
     estimate = rate_against_nearest(plan.opponents, plan.bundled, games, play_more, quick=quick)
     return NetStrength(**dict(estimate), games=matches.game_count, vs_bundled=matches.bundled_result(plan.bundled))
-
-
-def _is_promising(verdict: Verdict) -> bool:
-    return verdict.is_direct and verdict.change.elo > verdict.change.standard_error
 
 
 def _is_decided(verdict: Verdict) -> bool:

@@ -78,6 +78,7 @@ CURVES = {
     "circles": LearningCurve(lambda _net: 0.0, circular_elo=50),
     "mixed": LearningCurve(_mixed),
     "one-game": LearningCurve(lambda net: _endless(net.millions) if net.game == "hex8_3p" else 0.0),
+    "one-large-game": LearningCurve(lambda net: _endless(net.millions) if net.game == "hexagonal_3p" else 0.0),
     "large-boards": LearningCurve(lambda net: _endless(net.millions) if _is_on_large_board(net) else 0.0),
     "early-loss": LearningCurve(lambda net: _endless(net.millions) - min(200.0, 60 * net.millions)),
     "ancestors-only": LearningCurve(lambda net: min(100.0, 15 * net.millions), stranger_factor=-0.5),

@@ -147,13 +147,25 @@ def test_renting_ends_when_the_pending_tests_show_no_gain_and_waits_for_no_newer
     assert finishing.ledger.end.cause is RentalEndCause.NO_GAINS
 
 
+def test_renting_waits_for_the_rating_of_a_new_champion(finishing):
+    finishing.report(GAMES[1], untested_since=finishing.now, is_champion_unrated=True)
+    assert finishing.ledger.end is None
+
+
 def test_renting_continues_when_a_pending_test_shows_a_gain(finishing):
     finishing.gain(GAMES[1])
     assert (count_useful_machines(finishing.ledger, finishing.view), finishing.ledger.end) == (16, None)
 
 
-def test_a_test_that_never_ends_gets_three_more_hours(finishing):
-    finishing.poll(2.5 * HOUR)
+def test_a_test_that_never_ends_gets_five_more_hours(finishing):
+    finishing.poll(4.5 * HOUR)
+    assert finishing.ledger.end is None
+    finishing.poll(0.5 * HOUR)
+    assert finishing.ledger.end.cause is RentalEndCause.NO_GAINS
+
+
+def test_pending_tests_do_not_prolong_the_night(finishing):
+    finishing.poll(0.5 * HOUR, dollars=45)
     assert finishing.ledger.end is None
     finishing.poll(0.5 * HOUR)
     assert finishing.ledger.end.cause is RentalEndCause.NO_GAINS

@@ -79,6 +79,13 @@ def test_a_lower_limit_ends_starting_machines_first_and_blames_no_host():
     assert (list_phases(ledger), ledger.failed_starts) == (["ending", "joined"], 0)
 
 
+def test_the_machine_that_is_testing_outlasts_one_that_is_training():
+    ledger = build_ledger(build_rental(), build_rental("bb"), surplus_since=1)
+    nodes = {f"guest.{it}": RentedNodeActivity(True, is_busy=True, is_testing=it == "bb") for it in ("aa", "bb")}
+    view = ClusterView(nodes, progress={}, useful_machines=1)
+    assert list_phases(release_unneeded(ledger, view, NOW)) == ["draining", "joined"]
+
+
 def test_the_machine_that_is_training_outlasts_a_surplus():
     ledger = build_ledger(build_rental(), build_rental("bb"), surplus_since=1)
     view = ClusterView({"guest.bb": RentedNodeActivity(True, is_busy=True)}, progress={}, useful_machines=1)

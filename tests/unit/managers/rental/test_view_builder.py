@@ -159,17 +159,22 @@ def test_progress_counts_only_the_gains_of_nets_that_were_trained_here(job, gain
 
 
 @pytest.mark.parametrize(
-    ("is_rated", "newer_net", "untested_since"),
+    ("statuses", "untested_since"),
     [
-        (False, {"status": "not passed", "gauntlet": "e" * 16}, 10),
-        (True, {"status": "not passed", "gauntlet": "e" * 16}, 0),
-        (True, {"status": "passed", "gauntlet": "e" * 16}, 20),
-        (True, {"status": "unjudged"}, 20),
+        (["not passed"], 0),
+        (["passed"], 20),
+        (["unjudged"], 20),
+        (["not passed", "unjudged"], 21),
+        (["not passed", "not passed", "unjudged"], 0),
     ],
 )
-def test_a_test_is_pending_until_a_net_has_failed_or_is_a_rated_champion(is_rated, newer_net, untested_since):
-    nets = make_net(A, at=10, gauntlet="e" * 16, status="promoted"), make_net(B, at=20, **newer_net)
-    learner = make_learner(*nets, champions=[A], ladder_ratings={A: make_rating(1300)} if is_rated else {})
+def test_a_gauntlet_is_pending_unless_the_last_two_have_failed(statuses, untested_since):
+    nets = [
+        make_net(str(number) * 64, at=20 + number, status=status, gauntlet=None if status == "unjudged" else "e" * 16)
+        for number, status in enumerate(statuses)
+    ]
+    learner = make_learner(make_net(A, at=10, gauntlet="e" * 16, status="promoted"), *nets, champions=[A])
+    assert view_snapshot(learner).progress[GAME].is_champion_unrated
     assert view_snapshot(learner).progress[GAME].untested_since == untested_since
 
 

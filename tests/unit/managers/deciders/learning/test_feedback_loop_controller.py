@@ -6,6 +6,7 @@ from managers.deciders.learning.feedback_loop_controller import FeedbackLoopCont
 from managers.deciders.learning.young_loop import FIRST_TEST_SAMPLES
 from managers.state.commands import AddNet, Cancel, Complete, Promote, QueueGauntlet, SuspendAutoRollbacks
 from managers.state.records.learners import NetStatus
+from tests.support.builders.champion_ratings import queue_rating
 from tests.support.builders.cluster_state import GAME, START, A, B, C, StateBuilder, gauntlet_outcome
 from tests.support.builders.settings import build_settings
 from tests.unit.managers.deciders.snapshots import make_gauntlet, make_job, make_learner, make_net, make_state
@@ -98,6 +99,16 @@ def test_gauntlets_take_their_share_of_the_time(cluster: StateBuilder):
     ]
     cluster.advance(300)
     assert decide(cluster) == ["judge c"]
+
+
+def test_a_gauntlet_waits_for_a_running_rating_for_half_an_hour(cluster: StateBuilder):
+    cluster.add_champion(A)
+    cluster.start_job(queue_rating(cluster))
+    cluster.train_net(B)
+    cluster.advance(1799)
+    assert decide(cluster) == []
+    cluster.advance(1)
+    assert decide(cluster) == ["judge b"]
 
 
 def test_until_there_is_a_champion_they_take_half_of_it(cluster: StateBuilder):
