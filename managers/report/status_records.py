@@ -22,7 +22,7 @@ from managers.state.records.base import StateRecord
 from managers.state.records.members import Halt
 from managers.state.records.tasks import AblationResult, OpponentResult
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloBound, EloScale
-from ringrift_core.evaluation.ratings.gains import Verdict
+from ringrift_core.evaluation.ratings.gain_verdict import Verdict
 
 STATUS_FORMAT = "ringrift.status/2"
 STATUS_BYTES_MAX = 256 << 10

@@ -46,3 +46,8 @@ def win_rate_after_drop(share: npt.ArrayLike, elo: npt.ArrayLike) -> npt.NDArray
     odds = share / (1 - share) * 10.0 ** (-np.asarray(elo, np.float64) / ELO_SCALE)
     new_share: npt.NDArray[np.float64] = odds / (1 + odds)
     return new_share
+
+
+# The largest Elo gap that a match can measure. Above an 85 % win rate, the result depends on how the weaker side loses
+# rather than on the gap.
+DISTANCE_MAX = win_rate_to_elo(0.85)

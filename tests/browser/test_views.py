@@ -114,7 +114,7 @@ def test_a_small_cluster_claims_nothing_that_it_does_not_know():
     async def use(page: Page, prepared: FakeDashboardApi) -> None:
         prepared.cluster, prepared.changed = FakeCluster(machines=3), after_the_demo
         await page.open(prepared.url)
-        await shows(page, "3 of 3 games got stronger.")
+        await shows(page, "3 of 3 games got stronger (3 unconfirmed).")
         assert "Resolved" not in await page.js(MAIN)
         await follow(page, "Play", "games/new/against/hex8_2p/champion")
         await go(page, "machines/+")

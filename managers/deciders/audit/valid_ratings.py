@@ -11,7 +11,8 @@ from managers.state.cluster_state import ClusterState
 from managers.state.records.ladder_ratings import LadderRating, RatingLink, RatingTask
 from managers.state.records.learners import Learner
 from ringrift_core.evaluation.elo_conversion import win_rate_to_elo
-from ringrift_core.evaluation.ratings.gains import CLEAR_STANDARD_ERRORS, Outcome, judge_gain
+from ringrift_core.evaluation.ratings.gain_verdict import Outcome
+from ringrift_core.evaluation.ratings.gains import clear_margin, judge_gain
 from ringrift_core.game.config_key import ConfigKey
 
 GATE_ERROR_ELO = 100.0  # about two standard errors of a gauntlet's shortest match against the champion
@@ -48,7 +49,7 @@ def _select_plausible_ratings(learner: Learner) -> dict[str, LadderRating]:
             continue
         if earlier is not None and rating.is_first:
             verdict = judge_gain(earlier, rating, players)
-            gain_min_elo = verdict.change.elo - CLEAR_STANDARD_ERRORS * verdict.change.standard_error
+            gain_min_elo = verdict.change.elo - clear_margin(verdict.change)
             if verdict.outcome is Outcome.LOSS or gain_min_elo > gain_max_elo:
                 del ratings[reign.sha256]
                 continue

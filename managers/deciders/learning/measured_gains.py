@@ -11,7 +11,8 @@ from managers.deciders.learning.net_history_cache import cache_until_nets_change
 from managers.state.records.learners import Learner, NetRecord, NetStatus, Reign
 from managers.state.records.rating_lookups import find_start_strength, list_strengths, list_surviving_reigns
 from ringrift_core.evaluation.elo_conversion import elo_to_win_rate
-from ringrift_core.evaluation.ratings.gains import Outcome, Verdict, judge_gain
+from ringrift_core.evaluation.ratings.gain_verdict import Outcome, Verdict
+from ringrift_core.evaluation.ratings.gains import judge_gain
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net_cost import count_parameters
 

@@ -31,7 +31,7 @@ from managers.report.summary.records import (
 from managers.report.summary.strength import compare_strength, describe_strength_changes
 from managers.report.text_format import count_with_noun, format_ago
 from managers.runtime.condition import ConditionType
-from ringrift_core.evaluation.ratings.gains import Outcome
+from ringrift_core.evaluation.ratings.gain_verdict import Outcome
 
 STALL_TYPES = frozenset({ConditionType.PROMOTION_STALLED, *(duty.condition_type for duty in DUTY_OF_JOB.values())})
 UNIT_NAMES = {"m": "minute", "h": "hour", "d": "day"}

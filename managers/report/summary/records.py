@@ -10,7 +10,7 @@ from managers.state.printable_line import Line, LongLine
 from managers.state.records.base import StateRecord
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult
-from ringrift_core.evaluation.ratings.gains import Verdict
+from ringrift_core.evaluation.ratings.gain_verdict import Verdict
 
 DEFAULT_PERIOD = "budget"
 PERIOD_UNITS_S = {"m": MINUTE_S, "h": HOUR_S, "d": DAY_S}

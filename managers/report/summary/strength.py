@@ -18,7 +18,8 @@ from managers.state.records.rating_lookups import (
     list_surviving_reigns,
     result_against_bundled,
 )
-from ringrift_core.evaluation.ratings.gains import Outcome, judge_gain
+from ringrift_core.evaluation.ratings.gain_verdict import Outcome
+from ringrift_core.evaluation.ratings.gains import judge_gain
 from ringrift_core.game.config_key import ConfigKey
 
 CURVE_POINTS_MAX = 24

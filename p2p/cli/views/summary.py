@@ -34,15 +34,14 @@ def render_summary(summary: ClusterSummary) -> RenderableType:
 
 
 def _render_games(summary: ClusterSummary) -> TerminalTable:
-    headings = ("game", "wins then", "wins now", "result", "Elo", "vs strangers", "new champions", "cost", "trend")
+    headings = ("game", "wins then", "wins now", "result", "new champions", "cost", "trend")
     table = TerminalTable(*headings, right={"new champions", "cost"})
     for game in summary.games:
         table.add_row(
             game.game,
             None if game.then is None else format_win_rate(game.then),
             None if game.now is None else format_win_rate(game.now),
-            game.change_text,
-            *_format_gains(game),
+            [game.change_text, *_format_gains(game)],
             game.new_champions,
             None if game.dollars is None else f"${game.dollars:,.2f}",
             game.trend_text,
@@ -50,11 +49,10 @@ def _render_games(summary: ClusterSummary) -> TerminalTable:
     return table
 
 
-def _format_gains(game: GameSummary) -> tuple[str | None, str | None]:
-    """Format the change against the bundled net, and that against strangers."""
+def _format_gains(game: GameSummary) -> list[str]:
+    """Format the change against the bundled net and that against strangers as one line, if there is a change."""
     verdict = game.verdict
     if verdict is None or not (verdict.figures or game.elo_change):
-        return None, None
-    if verdict.are_strangers_too_weak:
-        return str(verdict.change), "cannot tell"
-    return str(verdict.change), None if verdict.stranger_change is None else str(verdict.stranger_change)
+        return []
+    strangers = "cannot tell" if verdict.are_strangers_too_weak else verdict.stranger_change
+    return [f"{verdict.change} Elo, strangers {strangers}" if strangers else f"{verdict.change} Elo"]

@@ -10,8 +10,10 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Protocol
 
+from ringrift_core.evaluation.confidence_intervals import Z
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloEstimate, NetStrength, StrangerResult
-from ringrift_core.evaluation.ratings.gains import CLEAR_STANDARD_ERRORS, GAIN_MIN_ELO, Verdict, judge_gain
+from ringrift_core.evaluation.ratings.gain_verdict import Verdict
+from ringrift_core.evaluation.ratings.gains import GAIN_MIN_ELO, clear_margin, judge_gain
 from ringrift_core.evaluation.ratings.performance import rate_against_nearest
 
 STRANGER_ROUNDS = 3  # of equal length; the strangers may stop after each
@@ -53,7 +55,7 @@ def rate_champion(plan: RatingPlan, matches: RatingMatches) -> NetStrength:
     """Play the matches that the results call for."""
     champion = _rate(plan, matches, plan.games, quick=plan.quick)
     verdicts = (judge_gain(baseline, champion, plan.players) for baseline in plan.baselines.values())
-    is_promising = any(verdict.change.elo > verdict.change.standard_error for verdict in verdicts)
+    is_promising = any(verdict.change.elo > verdict.change.margin / Z for verdict in verdicts)
     # A net that is still below the bundled net gains in large steps, which short matches show.
     if is_promising and not champion.vs_bundled.is_weaker and plan.long_match_games > plan.games:
         champion = _rate(plan, matches, plan.long_match_games, quick=True)
@@ -83,5 +85,5 @@ def _is_decided(verdict: Verdict) -> bool:
     change = verdict.stranger_change
     if change is None:
         return False
-    clear_elo = CLEAR_STANDARD_ERRORS * change.standard_error
+    clear_elo = clear_margin(change)
     return change.elo > clear_elo or change.elo < GAIN_MIN_ELO - clear_elo or verdict.are_strangers_too_weak

@@ -8,17 +8,12 @@ from typing import Annotated, Literal, Self
 
 from pydantic import BaseModel, ConfigDict, Field, model_validator
 
-from ringrift_core.evaluation.elo_conversion import win_rate_to_elo
-
 # "old" is a cluster's joint fit of its own matches, which is not comparable with any other rating.
 EloScale = Literal["ladder", "old"]
 EloBound = Literal["lower", "upper"]
 ExpertName = Annotated[str, Field(pattern="^expert-v[0-9]{1,3}$")]
 Share = Annotated[float, Field(ge=0, le=1)]
 ELO_MAX = 1e5
-# The largest Elo gap that a match can measure. Above an 85 % win rate, the result depends on how the weaker side loses
-# rather than on the gap.
-DISTANCE_MAX = win_rate_to_elo(0.85)
 BOUND_PREFIXES = {None: "", "lower": "at least ", "upper": "at most "}
 
 

@@ -4,14 +4,12 @@ A gain must first show against the bundled net. That net is usually an ancestor,
 ancestors, so strangers then confirm or contradict the gain.
 """
 
-from enum import StrEnum
 from math import log, sqrt
 
-from pydantic import BaseModel, ConfigDict, computed_field
-
 from ringrift_core.evaluation.confidence_intervals import Z
-from ringrift_core.evaluation.elo_conversion import ELO_PER_UNIT, elo_to_win_rate
-from ringrift_core.evaluation.ratings.estimates import DISTANCE_MAX, NetStrength, StrangerResult
+from ringrift_core.evaluation.elo_conversion import DISTANCE_MAX, ELO_PER_UNIT, elo_to_win_rate
+from ringrift_core.evaluation.ratings.estimates import NetStrength, StrangerResult
+from ringrift_core.evaluation.ratings.gain_verdict import EloChange, Outcome, Verdict
 
 # A night rates dozens of champions. By chance, one in 740 lies this many standard errors above an equal net.
 CLEAR_STANDARD_ERRORS = 3.0
@@ -19,62 +17,9 @@ GAIN_MIN_ELO = 25.0  # a smaller gain is not worth reporting or paying for
 STRANGER_SHARE_MIN = 0.05  # strangers that win less against both nets cannot tell them apart
 
 
-class Outcome(StrEnum):
-    """Whether a net is stronger than an earlier one."""
-
-    CONFIRMED = "confirmed"
-    UNCONFIRMED = "unconfirmed"
-    CONTRADICTED = "contradicted"
-    NO_GAIN = "no_gain"
-    LOSS = "loss"
-
-
-class EloChange(BaseModel):
-    """How much stronger a net is than an earlier one."""
-
-    model_config = ConfigDict(frozen=True, allow_inf_nan=False)
-
-    elo: float
-    margin: float  # half the 95 % interval
-
-    @property
-    def standard_error(self) -> float:
-        """The standard error of `elo`."""
-        return self.margin / Z
-
-    def __str__(self) -> str:
-        """Format the change as `+66 ± 37`."""
-        return f"{round(self.elo):+} ± {self.margin:.0f}"
-
-
-class Verdict(BaseModel):
-    """A comparison of a net with an earlier one, and the figures behind it."""
-
-    model_config = ConfigDict(frozen=True)
-
-    outcome: Outcome
-    change: EloChange  # against the bundled net if `is_direct`, or else on the ladder
-    is_direct: bool
-    stranger_change: EloChange | None = None  # null unless the same strangers have met both nets
-    are_strangers_too_weak: bool = False
-
-    @property
-    def is_gain(self) -> bool:
-        """Whether the net may be called stronger."""
-        return self.outcome in {Outcome.CONFIRMED, Outcome.UNCONFIRMED}
-
-    @computed_field  # type: ignore[prop-decorator]
-    @property
-    def figures(self) -> str:
-        """Both figures as a phrase, or "" if there is no gain for strangers to check."""
-        if self.outcome in {Outcome.NO_GAIN, Outcome.LOSS}:
-            return ""
-        first = f"{self.change} Elo {'against the bundled net' if self.is_direct else 'on the ladder'}"
-        if self.stranger_change is None:
-            return f"{first}; strangers have not met both nets"
-        if self.are_strangers_too_weak:
-            return f"{first}; strangers win too rarely to tell"
-        return f"{first}, {self.stranger_change} against strangers"
+def clear_margin(change: EloChange) -> float:
+    """Return how far chance may move a change, if it is looked at many times."""
+    return CLEAR_STANDARD_ERRORS * change.margin / Z
 
 
 def judge_gain(then: NetStrength, now: NetStrength, players: int) -> Verdict:
@@ -84,7 +29,7 @@ def judge_gain(then: NetStrength, now: NetStrength, players: int) -> Verdict:
         for net in (then, now)
     )
     change = _compare_matches(then, now) if is_direct else _compare_ratings(then, now, players)
-    clear_elo = max(GAIN_MIN_ELO, CLEAR_STANDARD_ERRORS * change.standard_error)
+    clear_elo = max(GAIN_MIN_ELO, clear_margin(change))
     if change.elo <= -clear_elo and (is_direct or not _may_bounds_explain(then, now)):
         return Verdict(outcome=Outcome.LOSS, change=change, is_direct=is_direct)
     if change.elo < clear_elo or now.fails_no_net_baseline or (not is_direct and _may_bounds_explain(now, then)):

@@ -8,9 +8,9 @@ import numpy as np
 from scipy.optimize import brentq
 
 from ringrift_core.evaluation.confidence_intervals import Z, design_effect
-from ringrift_core.evaluation.elo_conversion import ELO_PER_UNIT, elo_to_win_rate
+from ringrift_core.evaluation.elo_conversion import DISTANCE_MAX, ELO_PER_UNIT, elo_to_win_rate
 from ringrift_core.evaluation.matches.significance import count_games, count_wins
-from ringrift_core.evaluation.ratings.estimates import DISTANCE_MAX, EloBound, EloEstimate
+from ringrift_core.evaluation.ratings.estimates import EloBound, EloEstimate
 
 NEAREST = 2  # a net is rated against this many opponents, those nearest to it in Elo
 SEARCH_RANGE_ELO = 2000.0

@@ -47,7 +47,7 @@ class LearningCurve:
     gain: Callable[[Experience], float]  # Elo above the bundled net
     noise_elo: float = 0.0  # standard deviation of a single net around the curve
     circular_elo: float = 0.0  # an advantage that a candidate has only in its gauntlet
-    stranger_factor: float = 0.4  # the part of a gain that strangers meet; measured on two games
+    stranger_factor: float = 0.4  # the part of a gain that strangers meet; the mean of the small boards (model card)
 
 
 def _endless(millions: float) -> float:

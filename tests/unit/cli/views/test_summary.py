@@ -5,7 +5,7 @@ from managers.report.summary.builder import build_summary
 from managers.report.summary.inputs import SummaryInputs
 from managers.report.summary.records import Recommendation
 from p2p.cli.views.summary import COST_NOTE, GAIN_NOTE, WIN_RATE_NOTE, render_summary
-from ringrift_core.evaluation.ratings.gains import EloChange, Verdict
+from ringrift_core.evaluation.ratings.gain_verdict import EloChange, Verdict
 from tests.support.builders.champion_ratings import bundled_result
 from tests.support.builders.cluster_state import GAME, single_node
 from tests.support.builders.settings import build_settings
@@ -30,7 +30,7 @@ def test_without_ratings_the_summary_ends_with_the_next_command():
 
 
 def test_a_rated_game_has_a_row_and_costs_are_explained_if_there_are_any():
-    assert show(now=bundled_result(60))[-3:] == [f"{GAME} - 60 % (53-67) stronger - - 0 - rising", *NOTES]
+    assert show(now=bundled_result(60))[-3:] == [f"{GAME} - 60 % (53-67) stronger 0 - rising", *NOTES]
     verdict = Verdict(
         outcome="confirmed",
         change=EloChange(elo=140, margin=50),
@@ -38,8 +38,9 @@ def test_a_rated_game_has_a_row_and_costs_are_explained_if_there_are_any():
         stranger_change=EloChange(elo=60, margin=30),
     )
     lines = show(then=bundled_result(40), now=bundled_result(60), verdict=verdict, dollars=12.5)
-    assert lines[-4:] == [
-        f"{GAME} 40 % (33-47) 60 % (53-67) stronger +140 ± 50 +60 ± 30 0 $12.50 rising",
+    assert lines[-5:] == [
+        f"{GAME} 40 % (33-47) 60 % (53-67) stronger 0 $12.50 rising",
+        "+140 ± 50 Elo, strangers +60 ± 30",
         *NOTES,
         COST_NOTE,
     ]
