@@ -210,3 +210,8 @@ def test_a_new_budget_chooses_machines_only_where_the_node_has_a_key(rent, runni
     result = rent("--budget 50 --json")
     assert "(runpod, " not in result.stderr
     assert json.loads(result.stdout)["dollars"] == 4.5
+
+
+def test_the_preview_prints_the_spending_rule_with_its_amounts(rent):
+    assert "Then 5.00 dollars per hour" in " ".join(rent("--budget 50 --dry-run").stdout.split())
+    assert "spending:" not in rent("--budget 50 --dry-run", {"rental.follow_gains": False}).stdout
