@@ -33,26 +33,19 @@ function WinRateCurve({ game, range: [lowest, highest], start, end }) {
 
 const interval = (result) => (result.games ? `${num(100 * result.low)}–${percent(result.high)}` : 'bundled net');
 
-const eloChange = ({ elo, margin }) => `${elo > 0 ? '+' : ''}${num(elo)} ± ${num(margin)}`;
-
-/** Both figures of a gain, short enough for one line of a cell. */
-function shortGains({ change, stranger_change: strangers, are_strangers_too_weak: cannotTell }) {
-  if (!strangers) return `${eloChange(change)} Elo`;
-  return `${eloChange(change)} Elo, strangers ${cannotTell ? 'cannot tell' : eloChange(strangers)}`;
-}
-
 export const Trend = ({ game }) => html`<span class="t trend ${game.trend}">${capital(game.trend_text)}</span>`;
 
 /** The verdict on a game's period, its new champions and its cost. */
 export function Outcome({ game, showsStart = false }) {
   const champions = `+${game.new_champions} ${plural(game.new_champions, 'champion')}`;
+  const figures = showsStart ? game.verdict?.figures : game.verdict?.short_figures;
   return html`<p class="t game-outcome">
     <b class=${game.change}><span aria-hidden="true">${CHANGE_MARKS[game.change]}</span>${capital(game.change_text)}</b>
     ${showsStart && game.then && html`<span class="s">started at ${percent(game.then.share)} (${interval(game.then)})</span>`}
     ${game.new_champions > 0 && html`<span class="f new-champions">${champions}</span>`}
     ${isKnown(game.dollars) && html`<span class="s game-cost">${dollars(game.dollars)}</span>`}
   </p>
-  ${game.verdict?.figures && html`<p class="t s game-gains">${showsStart ? game.verdict.figures : shortGains(game.verdict)}</p>`}`;
+  ${figures && html`<p class="t s game-gains">${figures}</p>`}`;
 }
 
 function GameCell({ game, activity, ...scale }) {

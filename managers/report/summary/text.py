@@ -28,6 +28,6 @@ def format_summary(summary: ClusterSummary) -> str:
         if game.now is not None:
             start = "" if game.then is None else f"{100 * game.then.share:.0f} % to "
             line = f"{game.game}: {start}{format_win_rate(game.now)}, {game.change_text}, {game.trend_text}"
-            figures = "" if game.verdict is None else game.verdict.figures
+            figures = "" if game.verdict is None else game.verdict.short_figures
             lines.append(f"{line} ({figures})" if figures else line)
     return "\n".join(lines)

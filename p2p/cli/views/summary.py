@@ -4,7 +4,7 @@ from rich.console import Group, RenderableType
 from rich.table import Table as Grid
 from rich.text import Text
 
-from managers.report.summary.records import ClusterSummary, GameSummary
+from managers.report.summary.records import ClusterSummary
 from managers.report.summary.text import format_win_rate, list_statements
 from p2p.cli.views.responsive_table import TerminalTable
 
@@ -37,22 +37,14 @@ def _render_games(summary: ClusterSummary) -> TerminalTable:
     headings = ("game", "wins then", "wins now", "result", "new champions", "cost", "trend")
     table = TerminalTable(*headings, right={"new champions", "cost"})
     for game in summary.games:
+        figures = game.verdict and game.verdict.short_figures
         table.add_row(
             game.game,
             None if game.then is None else format_win_rate(game.then),
             None if game.now is None else format_win_rate(game.now),
-            [game.change_text, *_format_gains(game)],
+            [game.change_text, figures] if figures else game.change_text,
             game.new_champions,
             None if game.dollars is None else f"${game.dollars:,.2f}",
             game.trend_text,
         )
     return table
-
-
-def _format_gains(game: GameSummary) -> list[str]:
-    """Format the change against the bundled net and that against strangers as one line, if there is a change."""
-    verdict = game.verdict
-    if verdict is None or not (verdict.figures or game.elo_change):
-        return []
-    strangers = "cannot tell" if verdict.are_strangers_too_weak else verdict.stranger_change
-    return [f"{verdict.change} Elo, strangers {strangers}" if strangers else f"{verdict.change} Elo"]

@@ -56,3 +56,12 @@ class Verdict(BaseModel):
         if self.are_strangers_too_weak:
             return f"{first}; strangers win too rarely to tell"
         return f"{first}, {self.stranger_change} against strangers"
+
+    @computed_field  # type: ignore[prop-decorator]
+    @property
+    def short_figures(self) -> str:
+        """The figures for a table or a chat message, or "" if nothing has changed."""
+        if self.outcome is Outcome.NO_GAIN:
+            return ""
+        strangers = "cannot tell" if self.are_strangers_too_weak else self.stranger_change
+        return f"{self.change} Elo, strangers {strangers}" if strangers else f"{self.change} Elo"
