@@ -1,10 +1,12 @@
 """Measures what selfplay costs beside the net: CPU time per judged position of one process, by part.
 
 python -m benchmarks.beside_net [--games hex8_2p,hexagonal_2p] [--sims 16] [--slots 1024] [--other CHECKOUT]
+    [--search 2] [--net expert]
 
 Tree, rules, encoding and packing are those of selfplay on a GPU; the answers are drawn in advance. With `--other` both
 versions take turns, and a line says how much of the other's time this one needs. That checkout runs its own copy
-of this script, and needs no environment.
+of this script, and needs no environment. With `--net` a real net answers, whose time is left out: the work of the turn
+solver depends on the positions that are played.
 """
 
 import argparse
@@ -28,7 +30,8 @@ from ringrift_core.jobs.selfplay import selfplay_settings
 from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.nn.backends import gpu_transfer
 from ringrift_core.nn.position_encoder import PositionEncoder
-from ringrift_core.search.evaluator import Evaluation, Positions
+from ringrift_core.players.factory import load_evaluator
+from ringrift_core.search.evaluator import Evaluation, Evaluator, Positions
 from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
 
 ANSWERS = 1 << 22  # logits that are drawn in advance
@@ -39,9 +42,10 @@ Spent = dict[str, float]
 
 
 class NullEvaluator:
-    """An evaluator that encodes and packs positions and answers them without a net."""
+    """An evaluator that encodes and packs positions and answers them without a net, unless it is given one."""
 
-    def __init__(self, key: ConfigKey, spent: Spent) -> None:
+    def __init__(self, key: ConfigKey, spent: Spent, net: Evaluator | None = None) -> None:
+        self._net = net
         self._encoder = PositionEncoder(Board.of(key.board_type))
         rng = np.random.default_rng(1)
         self._logits = rng.normal(0, 1.5, ANSWERS).astype(np.float32)
@@ -53,6 +57,9 @@ class NullEvaluator:
         """Encode and pack the positions, and return evaluations that were drawn in advance."""
         arrays = timed(self._spent, "encode", lambda: self._encoder.encode(positions))
         timed(self._spent, "pack", lambda: gpu_transfer.pack_arrays(arrays, pinned=False))
+        if (net := self._net) is not None:
+            evaluation: Evaluation = timed(self._spent, "net", lambda: net.evaluate(positions))
+            return evaluation
         self._first = (self._first + SHIFT) % (SEATED // 2)
         first = self._first
         return Evaluation(
@@ -68,7 +75,7 @@ def timed(spent: Spent, name: str, work: Callable[[], Any]) -> Any:  # noqa: ANN
     return result
 
 
-def measured(game: str, sims: int, slots: int, seconds: float, version: int) -> Mapping[str, object]:
+def measured(game: str, sims: int, slots: int, seconds: float, version: int, net: str = "") -> Mapping[str, object]:
     """Run selfplay for `seconds` of CPU time, and return the microseconds per position, by part."""
     numba.set_num_threads(1)
     key = ConfigKey.parse(game)
@@ -77,8 +84,9 @@ def measured(game: str, sims: int, slots: int, seconds: float, version: int) -> 
     spec = SelfplaySpec.model_construct(game=game, model="", out=Path(), seed=5, sims=sims, search_version=version)
     search = selfplay_settings(spec, by_net=True).search
     settings = SelfplaySettings(sims=sims, opening_max=OPENING_MAX, search=search)
-    selfplay = Selfplay(key, [NullEvaluator(key, spent)], settings, slots=slots, seed=5)
-    for name in ("collect", "feed"):
+    evaluator = NullEvaluator(key, spent, load_evaluator(net, key, device="cpu").evaluator if net else None)
+    selfplay = Selfplay(key, [evaluator], settings, slots=slots, seed=5)
+    for name in ("collect_positions", "feed_evaluation"):
         work = getattr(selfplay.search, name)
         setattr(selfplay.search, name, lambda *given, work=work, name=name: timed(spent, name, lambda: work(*given)))
     playing = selfplay.play(itertools.count())
@@ -95,7 +103,7 @@ def measured(game: str, sims: int, slots: int, seconds: float, version: int) -> 
         "game": game,
         "sims": sims,
         "slots": slots,
-        "us": round(us_per_position_factor * (process_time() - started), 2),
+        "us": round(us_per_position_factor * (process_time() - started - spent.get("net", 0.0)), 2),
         **parts,
     }
 
@@ -117,6 +125,7 @@ def main() -> int:
     parser.add_argument("--games", default="hex8_2p,hexagonal_2p")
     parser.add_argument("--sims", type=int, default=16)
     parser.add_argument("--search", type=int, choices=(1, 2), default=1, help="version of the search")
+    parser.add_argument("--net", default="", help="a net that answers instead of random numbers")
     parser.add_argument("--slots", type=int, default=1024)
     parser.add_argument("--seconds", type=float, default=10.0, help="of CPU time for each measurement")
     parser.add_argument("--runs", type=int, default=5, help="of each version, with --other")
@@ -124,7 +133,8 @@ def main() -> int:
     options = parser.parse_args()
     for game in options.games.split(","):
         if options.other is None:
-            print(json.dumps(measured(game, options.sims, options.slots, options.seconds, options.search)), flush=True)
+            report = measured(game, options.sims, options.slots, options.seconds, options.search, options.net)
+            print(json.dumps(report), flush=True)
             continue
         versions = Path(__file__).parents[1], options.other.resolve()
         pairs = [[run(version, options, game) for version in versions] for _ in range(options.runs)]

@@ -17,7 +17,7 @@ from math import floor, log2
 from pathlib import Path
 
 from benchmarks.learn import SIMS, LearningRun, net_at, played
-from managers.deciders.learning.pacing import SIMS_MIN
+from managers.deciders.learning.recipe import YOUNG
 from ringrift_core.commands.bench.engine import cpu_name
 from ringrift_core.evaluation.confidence_intervals import Z
 from ringrift_core.evaluation.elo_conversion import win_rate_to_elo
@@ -55,7 +55,7 @@ def rate_net(run: LearningRun, path: Path, core_minutes: float | None, games: in
     assert header is not None, "training writes a header into each net"
     match = played(run, f"{path}:{SIMS}", OPPONENT, games)
     elo, low, high = (win_rate_to_elo(match[name]) for name in ("share", "low", "high"))
-    sims = SIMS_MIN if core_minutes is None else int(run.settings.get("selfplay.sims", SIMS_MIN))
+    sims = YOUNG.sims if core_minutes is None else int(run.settings.get("selfplay.sims", YOUNG.sims))
     samples = header["train"]["samples_total"]
     error = (high - low) / (2 * Z)
     return RatedNet(header["arch"], sims, core_minutes, samples, round(elo), round(error))

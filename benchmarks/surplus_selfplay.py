@@ -10,34 +10,20 @@ steps, so generations stand for a trainer's time. The ratio of the CPU times is 
 
 import argparse
 import json
-from collections.abc import Mapping
 from pathlib import Path
 from time import process_time
 
 import numba
 import torch
 
-from ringrift_core.jobs.selfplay import run_selfplay
+from benchmarks.replay_plan import PASSES_MAX, play_samples
 from ringrift_core.jobs.spec import SelfplaySpec, TrainingSpec
 from ringrift_core.jobs.training import run_training
 from ringrift_core.training.run_files.run_folder import CANDIDATE_FILE
 
 GAME = "hex8_2p"
 STEPS = 156  # two passes over 20,000 samples
-LEARNING_RATE = 0.005  # that of a young loop
-PASSES_MAX = 1000  # the starting net's earlier training must not limit the steps
-
-
-def play_samples(spec: SelfplaySpec, samples: int) -> None:
-    """Run a selfplay job until it reports this many samples."""
-    played = 0
-
-    def count(report: Mapping[str, object]) -> None:
-        nonlocal played
-        if report["event"] == "progress" and isinstance(report["written_samples"], int):
-            played = report["written_samples"]
-
-    run_selfplay(spec, count, lambda: played >= samples)
+LEARNING_RATE = 0.005  # that of a young net
 
 
 def run_generation(options: argparse.Namespace, net: Path, generation: int) -> Path:

@@ -8,7 +8,7 @@ configurations:
     num_players: [2]
 
 training:
-  trigger_threshold_games: 300
+  # trigger_threshold_games: 300  # the plan chooses it, unless it is set
   min_interval_seconds: 0
   batch_size: auto
   ema_decay: 0.999

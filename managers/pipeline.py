@@ -23,14 +23,14 @@ from managers.cluster.self_description import build_join_command
 from managers.deciders.audit.valid_ratings import with_valid_ratings
 from managers.deciders.decider_set import DeciderSet
 from managers.deciders.decision import Decision, wait_condition
-from managers.deciders.learning.gpu_runs import has_usable_gpu
 from managers.deciders.learning.promotion_controller import PromotionController
 from managers.deciders.learning.retired_contests import cancel_rival_jobs
 from managers.deciders.learning.rollback_manager import RollbackManager
 from managers.deciders.learning.starting_net import lost_net_conditions, replace_lost_nets
-from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.gauntlet_parts import PendingChunks, parse_pending_chunks
+from managers.deciders.scheduling.gpu_runs import has_usable_gpu
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler, curriculum_weights
+from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.training_groups import decide_helper_jobs, undersized_group_conditions
 from managers.deciders.scheduling.trial_scheduler import decide_experiments
 from managers.deciders.voter_policy import VoterPolicy, describe_voter_shortage, find_better_leader

@@ -2,5 +2,3 @@
 games: all
 selfplay:
   bootstrap: expert
-training:
-  trigger_threshold_samples: 30000

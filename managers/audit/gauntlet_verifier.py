@@ -24,7 +24,6 @@ from managers.deciders.audit.canary_games import GetWithdrawn
 from managers.deciders.audit.trust import Quarantine, is_trusted_net
 from managers.deciders.learning.promotion_controller import PromotionBlocker
 from managers.deciders.scheduling.gauntlet_parts import find_gauntlet_part_jobs, part_chunk
-from managers.deciders.scheduling.release_requirements import NO_NET_SCHEMA
 from managers.jobs.node_context import LOCAL_JOB_PREFIX
 from managers.jobs.progress_estimator import gauntlet_opponent_roles
 from managers.jobs.spec_builder import build_job_spec
@@ -36,6 +35,7 @@ from managers.state.ports import JobProcess, Launcher, LaunchRequest, StateSourc
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.learners import Learner, NetRecord
 from managers.state.records.tasks import CanaryOutcome, GauntletOutcome, GauntletTask
+from managers.state.schema import NO_NET_SCHEMA
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, read_gauntlet
 from ringrift_core.evaluation.gate.sprt import SprtOutcome

@@ -10,7 +10,7 @@ from managers.state.records.tasks import NET_FREE_EVALUATORS, SelfplayTask, Trai
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST, UNIFORM_DIGEST
 from ringrift_core.search.settings import selfplay_search_settings
 from ringrift_core.selfplay.shard_manifest import ShardManifest
-from ringrift_core.training.replay_window.window_size import replay_window_size
+from ringrift_core.training.replay_window.window_size import reachable_samples
 
 BUILT_IN_PLAYERS = {HEURISTIC_V1_DIGEST: "heuristic", UNIFORM_DIGEST: "random"}  # players without a net file
 COUNT_LAG_S = 1200.0  # longest delay between writing a shard and counting it; nodes of large clusters report rarely
@@ -34,8 +34,9 @@ def replay_window_start(state: ClusterState, game: str, node: str = "") -> float
     sample_counts += [run.rows_made for trial in trials for run in trial.runs]
 
     # The run that saw the fewest samples has the oldest window.
-    samples = min([state.learner(game).total_data.rows, *sample_counts])
-    first_sample = samples - replay_window_size(samples)
+    learner = state.learner(game)
+    samples = min([learner.total_data.rows, *sample_counts])
+    first_sample = samples - reachable_samples(samples, samples - learner.trained_rows)
 
     # Samples have no times, but each past run records how many existed when it was queued.
     for job in reversed(state.jobs.finished.values()):

@@ -7,15 +7,17 @@ measured shares do not depend on how rarely counts arrive or runs finish. Times 
 from collections import deque
 from dataclasses import dataclass
 
+from managers.deciders.learning.recipe import current_plan
 from managers.state.cluster_state import ClusterState
 from managers.state.records.learners import Learner
 from managers.state.records.tasks import TrainingTask
-from ringrift_core.training.replay_window.window_size import replay_window_size
+from ringrift_core.config.schema import Settings
+from ringrift_core.training.replay_window.window_size import reachable_samples
 
 # The extra time that a job gets for its first finished game, because it plays thousands in lockstep.
 FIRST_GAME_S = 1200.0
 SPARE_RUNS = 2  # spare draws (see UntrainedSamples) are limited to the new samples of this many training runs
-TRAINED_S = 1500.0  # counted games should be trained on within this time; a run is due at least every 15 minutes
+TRAINED_S = 1500.0  # counted games should be trained on within this time, once they are enough for a run
 
 
 @dataclass(slots=True)
@@ -81,6 +83,15 @@ class SampleUsageCounts:
     overdue: float = 0.0
 
 
+def list_collecting_games(state: ClusterState, settings: Settings) -> list[str]:
+    """List the games that have too few new games for their next run."""
+    return [
+        game
+        for game in settings.active_games
+        if state.learner(game).untrained_data.games < current_plan(state, settings, game).run_games.value
+    ]
+
+
 class UntrainedSamples:
     """The counted samples of one configuration that no finished training run has seen yet."""
 
@@ -92,9 +103,11 @@ class UntrainedSamples:
         # run between long ones does not count as waste.
         self._spare_draws = 0
 
-    def update(self, at: float, state: ClusterState, game: str) -> SampleUsageCounts:
-        """Return what has become of samples since the previous call."""
+    def update(self, at: float, state: ClusterState, game: str, *, is_due: bool = True) -> SampleUsageCounts:
+        """Return what has become of samples since the previous call. They are not late before a run `is_due`."""
         learner = state.learner(game)
+        if not is_due:
+            self._totals.clear()
         self._totals.append((at, learner.total_data.rows))
 
         # A finished run has used as many of the new samples as its replay window and its draws could cover.
@@ -102,7 +115,7 @@ class UntrainedSamples:
         skipped = 0.0
         new_samples = learner.trained_rows - self._trained_samples
         if new_samples > 0:
-            window = replay_window_size(learner.trained_rows)
+            window = reachable_samples(learner.trained_rows, new_samples)
             draws = self._spare_draws + (_latest_run_samples(state, learner) or window)
             used_samples = min(new_samples, window, draws)
             self._spare_draws = min(window, new_samples * SPARE_RUNS, draws - used_samples)

@@ -77,10 +77,12 @@ class RentedGpuEfficiencyMeter:
         reports: Mapping[str, NodeReport],
         silent: Collection[str] = (),
         withdrawn: Collection[str] = (),
+        collecting: Collection[str] = (),
     ) -> None:
         """Poll the cluster, unless the previous poll is less than POLL_S old; `at` is monotonic seconds.
 
         `reports` are the latest heartbeats by node; `withdrawn` are the guests whose games were retracted.
+        `collecting` are the games whose next run is not due yet.
         """
         if self._polled_at is not None and at - self._polled_at < POLL_S:
             return
@@ -114,7 +116,7 @@ class RentedGpuEfficiencyMeter:
             for use, share in classify_gpu_time(member, jobs.get(node, ()), reports.get(node)):
                 self._charge_gpu_time(state, node, use, share * gpus * passed_s, passed_s)
 
-        self._update_backlogs(state, withdrawn)
+        self._update_backlogs(state, withdrawn, collecting)
         self.efficiency = self._summarize(withdrawn, gpu_count)
 
     def _charge_gpu_time(
@@ -134,7 +136,7 @@ class RentedGpuEfficiencyMeter:
                 backlogs[game] = UncountedGames(_counted_games(state, node, game))
             backlogs[game].add(self._elapsed_s, gpu_s, use.games_per_s * passed_s)
 
-    def _update_backlogs(self, state: ClusterState, withdrawn: Collection[str]) -> None:
+    def _update_backlogs(self, state: ClusterState, withdrawn: Collection[str], collecting: Collection[str]) -> None:
         interval = self._intervals[-1]
         now = self._elapsed_s
         # The longest expected pause between two counts of a node. A node gets it once per configuration.
@@ -153,7 +155,7 @@ class RentedGpuEfficiencyMeter:
         for game, learner in state.learners.items():
             if game not in self._untrained:
                 self._untrained[game] = UntrainedSamples(learner)
-            interval.samples[game] = self._untrained[game].update(now, state, game)
+            interval.samples[game] = self._untrained[game].update(now, state, game, is_due=game not in collecting)
 
     def _summarize(self, withdrawn: Collection[str], gpus: int) -> GpuEfficiency | None:
         wasted = _sum_by_key(pair for interval in self._intervals for pair in interval.wasted.items())

@@ -12,8 +12,8 @@ from managers.cluster.learning_duties import DUTY_OF_JOB, EVALUATION, SELFPLAY, 
 from managers.cluster.stalled_jobs import is_progress_in_games
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController, newest_candidate
 from managers.deciders.learning.promotion_controller import passed_nets
-from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from managers.jobs.progress_summary import QUIET_SHARE, JobProgress
 from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.duties import Duty, DutyRegistry, DutySpec

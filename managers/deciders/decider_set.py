@@ -6,12 +6,12 @@ from managers.deciders.learning.feedback_loop_controller import FeedbackLoopCont
 from managers.deciders.learning.rating_scheduler import RatingScheduler
 from managers.deciders.learning.rollback_manager import RollbackManager
 from managers.deciders.learning.shadow_tournament import ShadowTournament
-from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.gauntlet_splitter import GauntletSplitter
 from managers.deciders.scheduling.job_dispatcher import Dispatcher
 from managers.deciders.scheduling.queue_populator import QueuePopulator
 from managers.deciders.scheduling.release_requirements import GetNodeSchemas
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from managers.state.records.learners import Learner, NetRecord
 from ringrift_core.config.schema import Settings
 

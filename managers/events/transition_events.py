@@ -8,7 +8,7 @@ in publishers.py.
 from collections.abc import Callable, Iterator, Mapping
 
 from managers.deciders.learning.experiment_verdicts import compare_variants, describe_result, find_winner
-from managers.deciders.learning.signal_computer import elo_with_margin
+from managers.deciders.learning.measured_gains import elo_with_margin
 from managers.events.base import DataEventType, Event
 from managers.events.catalog import EVENTS
 from managers.events.transition_text import describe_rating, format_net_name

@@ -2,9 +2,9 @@
 
 from dataclasses import dataclass
 
-from managers.deciders.learning.growth import FIRST_SIZE
-from managers.deciders.learning.pacing import BATCH_MIN, StepsAndBatch
-from managers.deciders.learning.training_coordinator import TrainingCoordinator
+from managers.deciders.learning.game_samples import BUNDLED_SIZE
+from managers.deciders.learning.recipe import BATCH_MIN
+from managers.deciders.scheduling.training_coordinator import StepsAndBatch, TrainingCoordinator
 from managers.experiments.schemas import ExperimentRequest
 from managers.promotion.net_resolver import (
     NO_PARENT,
@@ -85,7 +85,7 @@ def _describe_bundled_net(learner: Learner, bundled: str) -> NetRecord:
     path = expert_net_path(ConfigKey.parse(learner.game), bundled)
     sha256 = file_sha256(path) or ""
     return learner.nets.get(sha256) or NetRecord(
-        sha256=sha256, arch=read_net_size(path) or FIRST_SIZE, size_bytes=path.stat().st_size, version=0, parent=None,
+        sha256=sha256, arch=read_net_size(path) or BUNDLED_SIZE, size_bytes=path.stat().st_size, version=0, parent=None,
         at=0.0, samples_total=0, evaluations=0, job=None,
     )  # fmt: skip
 
@@ -126,7 +126,7 @@ def _plan_player(typed: str, learner: Learner, default_search: str) -> PlannedAr
     search = search if effort is not None else default_search + search
     if bundled := bundled_net_name(nets, name):
         player = TrialPlayer(built_in=bundled, search=search)
-        return PlannedArm(ExperimentArm(label=bundled + search), player, FIRST_SIZE)
+        return PlannedArm(ExperimentArm(label=bundled + search), player, BUNDLED_SIZE)
     net = find_net(learner, typed_net)
     arm = ExperimentArm(label=stable_net_name(learner, net) + search)
     return PlannedArm(arm, TrialPlayer(net=net.sha256, search=search), net.arch)
@@ -161,7 +161,7 @@ def plan_training_arms(
         run = _build_variant_training(values, settings, learner, parent, base)
         if duplicate := next((other for other in arms if other.run == run), None):
             raise InvalidArgumentError(f"{label} would train exactly like {duplicate.arm.label}; choose another value")
-        size = run.size or (parent.arch if parent else FIRST_SIZE)
+        size = run.size or (parent.arch if parent else BUNDLED_SIZE)
         arms.append(PlannedArm(ExperimentArm(label=label, settings=dict(values)), player, size, run))
     return arms
 
@@ -220,7 +220,7 @@ def _build_variant_training(
     size: str | None = None
     if parent is None:
         current = learner.nets.get(learner.player or "")
-        default_size = current.arch if current else FIRST_SIZE
+        default_size = current.arch if current else BUNDLED_SIZE
         size = default_size if training.size == "auto" else training.size
     elif "training.size" in values and training.size != parent.arch:
         size = training.size
@@ -233,9 +233,9 @@ def _build_variant_training(
             )
 
     try:
-        # The warm-up of an imported parent would shrink the learning rates that the experiment compares.
+        # The plan would change the learning rates that the experiment compares.
         run = StepsAndBatch(steps, batch)
-        return TrainingCoordinator(variant_settings).build_task(learner, parent, size, run, seed=0, warmup=False)
+        return TrainingCoordinator(variant_settings).build_task(learner, parent, size, run, seed=0)
     except RulesError:
         raise PreconditionError(
             f"{learner.total_data.games:,} games are too few for {steps:,} steps; choose fewer steps, or wait for "

@@ -4,12 +4,10 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from math import ceil
 
-from managers.deciders.learning.growth import FIRST_SIZE
-from managers.deciders.learning.pacing import CPU_COST_PER_S, LearningLoopTuner, TrainingAndSelfplayRates
 from managers.deciders.scheduling.trial_scheduler import cluster_trial_slots
 from managers.experiments.arms import PlannedArm, plan_match_arms, plan_training_arms
 from managers.experiments.schemas import GAMES_MAX, SEEDS_MIN, ExperimentRequest
-from managers.report.learning.durations import NET_GAME, scale_cost_to_board_size
+from managers.report.learning.durations import NET_GAME, RUN_OVERHEAD_S, scale_cost_to_board_size
 from managers.state.cluster_state import ClusterState
 from managers.state.records.experiments import ExperimentPlan
 from managers.state.records.tasks import TRIALS_MAX, TrainingTask, TrialDesign, TrialPlayer
@@ -30,6 +28,7 @@ DECISIONS = (63.0, NET_GAME[1])
 SEARCH_S = 2e-5  # time per simulation, without the net
 # Multiplications of a net's forward pass per second. Those of a GPU are assumed, not measured.
 CPU_PLAY_PER_S = 5e10
+CPU_TRAIN_PER_S = 5e9
 GPU_PLAY_PER_S = 1e13
 GPU_TRAIN_PER_S = 3e12
 GPU_SAMPLES_PER_S_MAX = 20_000  # small nets wait for their loaders
@@ -46,12 +45,11 @@ ESTIMATE_MAX_S = 1e10
 
 @dataclass(frozen=True, slots=True)
 class TrialCostModel:
-    """Estimates how long work takes on one slot. `speed` was measured in the loop's runs, at size `loop_size`."""
+    """Estimates how long work takes on one slot."""
 
     game: str
     on_gpu: bool
-    speed: TrainingAndSelfplayRates | None
-    loop_size: str
+    measured_train_per_s: float | None = None  # multiplications per second in the loop's runs on such a slot
 
     @property
     def startup_s(self) -> float:
@@ -75,12 +73,10 @@ class TrialCostModel:
     def training_s(self, run: TrainingTask, size: str) -> float:
         """Seconds for one training run."""
         cost = inference_multiplications(self.game, size)
-        if self.speed is not None and self.speed.on_gpu == self.on_gpu:
-            # Scale the loop's measured speed to a run without helpers, and to this net's cost.
-            loop_cost = inference_multiplications(self.game, self.loop_size)
-            samples_per_s = self.speed.samples_per_s / self.speed.speedup * loop_cost / cost
+        if self.measured_train_per_s is not None:
+            samples_per_s = self.measured_train_per_s / cost
         else:
-            samples_per_s = min(GPU_SAMPLES_PER_S_MAX, (GPU_TRAIN_PER_S if self.on_gpu else CPU_COST_PER_S) / cost)
+            samples_per_s = min(GPU_SAMPLES_PER_S_MAX, (GPU_TRAIN_PER_S if self.on_gpu else CPU_TRAIN_PER_S) / cost)
         return self.startup_s + run.steps * run.batch / samples_per_s
 
 
@@ -98,9 +94,7 @@ def plan_experiment(
 
     # Estimate the cost, and fit the number of trials and games to the budget.
     on_gpu = cluster_trial_slots(state, settings, unfit, needs_gpu=True) > 0
-    current = learner.nets.get(learner.player or "")
-    speed = LearningLoopTuner(settings).learning_speeds(state).get(game)
-    model = TrialCostModel(game, on_gpu, speed, current.arch if current else FIRST_SIZE)
+    model = TrialCostModel(game, on_gpu, _measure_training_speed(state, game, on_gpu=on_gpu))
     fixed_s, block_s = _estimate_trial_cost(model, arms, key.players)
     plan_size = _plan_seeds_and_blocks if request.variants else _plan_trials_and_blocks
     trials, blocks = plan_size(request, key.players, fixed_s, block_s)
@@ -136,6 +130,18 @@ def plan_experiment(
 def format_cost(seconds: float, unit: str) -> str:
     """Slot time for people, such as "2.5 GPU-hours"."""
     return f"{seconds / 60:.1f} {unit}-minutes" if seconds < 3600 else f"{seconds / 3600:,.1f} {unit}-hours"
+
+
+def _measure_training_speed(state: ClusterState, game: str, *, on_gpu: bool) -> float | None:
+    """Return the multiplications per second in a game's latest run, or None if that ran on another kind of device."""
+    for job in state.jobs.finished_for_game(game, "training"):
+        if job.task.kind == "training" and job.outcome is not None and job.outcome.kind == "training":
+            if (job.task.sized_for == "gpu") != on_gpu:
+                return None
+            took_s = max(1.0, (job.ended_at or 0.0) - (job.started_at or job.queued_at))
+            alone_s = max(took_s - RUN_OVERHEAD_S, took_s / 2, 0.0 if job.pace is None else job.pace.alone_s)
+            return job.task.steps * job.task.batch * inference_multiplications(game, job.outcome.arch) / alone_s
+    return None
 
 
 def _pin_expert(player: TrialPlayer, schema: int) -> TrialPlayer:

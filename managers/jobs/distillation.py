@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import replace
 
-from managers.deciders.learning.training_coordinator import TrainingCoordinator
+from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from managers.jobs.gpu.allocator import cuda_visible_devices
 from managers.jobs.job_manager import JobManager
 from managers.jobs.node_context import LOCAL_JOB_PREFIX

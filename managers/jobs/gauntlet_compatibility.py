@@ -7,8 +7,8 @@ that cannot play them.
 import logging
 from collections.abc import Awaitable, Callable
 
-from managers.deciders.scheduling.release_requirements import NO_NET_SCHEMA
 from managers.state.records.jobs import Job
+from managers.state.schema import NO_NET_SCHEMA
 from ringrift_core.jobs.spec import GauntletSpec
 
 logger = logging.getLogger(__name__)

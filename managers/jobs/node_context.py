@@ -9,7 +9,6 @@ from managers.jobs.memory_budget import job_memory_budget
 from managers.jobs.net_updater import initial_net_symlink, repoint_symlink
 from managers.jobs.spec_builder import (
     build_job_spec,
-    concurrency_options,
     ddp_group_options,
     recorded_bytes_max,
     shard_writing_options,
@@ -84,7 +83,6 @@ class JobNodeContext:
         memory = await asyncio.to_thread(job_memory_budget, kind, cores, settings, max(1, devices), on_gpu=devices > 0)
         if isinstance(spec, SelfplaySpec):
             options = shard_writing_options(self.live_settings, folder, job, is_guest=self.is_guest)
-            options |= concurrency_options(self.live_settings, job)
             spec = spec.model_copy(update={"memory_bytes_max": memory.planned_bytes, **options})
         if kind == "training" and not job.id.startswith(LOCAL_JOB_PREFIX):
             network = self.trusted_network

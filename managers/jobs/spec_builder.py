@@ -4,7 +4,6 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Literal
 
-from managers.deciders.learning.young_loop import needs_fast_feedback
 from managers.deciders.sync_strategy import needs_urgent_game_copies
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.live_settings import LiveSettings
@@ -22,10 +21,8 @@ from ringrift_core.players.names import EXPERT, EXPERT_V2
 from ringrift_core.training.run_files.run_folder import CANDIDATE_FILE
 
 SPOT_SHARD_S = 1.0  # interval between a job's shards on an own machine that may disappear at any time
-YOUNG_SHARD_S = 4.0  # the same while the loop needs fast feedback
 SPOOL_S = 15.0  # interval between a job's writes to its machine's spool
 EPHEMERAL_PACK_S = 2.0  # interval between the shards of a guest whose games must be copied within five seconds
-YOUNG_SLOTS = 64  # concurrent games while the loop needs fast feedback; more would each take longer
 
 Precision = Literal["auto", "fp32", "bf16"]
 ProcessSpec = (
@@ -94,20 +91,10 @@ def shard_writing_options(settings: LiveSettings, folder: NodeFolder, job: Job, 
         state is not None and job.node is not None and needs_urgent_game_copies(settings.current, state, job.node)
     )
     if not is_guest:
-        if node.spot or is_urgent:
-            return {"shard_seconds": SPOT_SHARD_S}
-        is_young = state is not None and needs_fast_feedback(state, settings.current, game)
-        return {"shard_seconds": YOUNG_SHARD_S} if is_young else {}
+        return {"shard_seconds": SPOT_SHARD_S} if node.spot or is_urgent else {}
     if is_urgent:
         return {"spool": folder.spool(game), "shard_seconds": SPOT_SHARD_S, "pack_seconds": EPHEMERAL_PACK_S}
     return {"spool": folder.spool(game), "shard_seconds": SPOOL_S} if node.spot else {}
-
-
-def concurrency_options(settings: LiveSettings, job: Job) -> dict[str, object]:
-    """Return the field of a selfplay spec that limits its concurrent games, if the loop needs their results soon."""
-    state = settings.state
-    is_young = state is not None and needs_fast_feedback(state, settings.current, job.game)
-    return {"slots_max": YOUNG_SLOTS} if is_young else {}
 
 
 def ddp_group_options(
@@ -224,6 +211,7 @@ def _build_gauntlet_spec(task: tasks.GauntletTask, folder: NodeFolder, name: str
         candidate_number=task.candidate_number,
         rates=spec.RequiredWinRates(random=gate.random, heuristic=gate.heuristic, champion=gate.champion),
         qualify_games=0 if gate.asked else gate.qualify_games,
+        sims=gate.sims,
         search=task.search,
     )
 

@@ -11,9 +11,9 @@ from collections.abc import Callable
 from itertools import islice
 
 from managers.deciders.decision import failure_streak
-from managers.deciders.learning.evaluation_budget import limit_gauntlet_games
 from managers.deciders.learning.promotion_controller import PromotionController, build_promotion_context, passed_nets
 from managers.deciders.learning.rating_scheduler import RatingScheduler
+from managers.deciders.learning.recipe import current_plan
 from managers.deciders.learning.starting_net import build_bundled_promotion, has_reigned_elsewhere
 from managers.promotion.installer import ModelInstaller
 from managers.promotion.net_importer import NetImporter
@@ -317,7 +317,7 @@ class ManualPromotion:
         seed = derive_seed(f"{settings.seed}/gauntlet/{net.sha256}", state.seq)
         options = manual_gauntlet_options(settings, request.gauntlet_games)
         if has_reigned_elsewhere(state, game, net.parent):  # the cluster submits adapted champions by itself
-            options = limit_gauntlet_games(state, settings, game, options)
+            options = options.model_copy(update={"sims": current_plan(state, settings, game).test_sims.value})
         return QueueGauntlet(game=game, candidate=net.sha256, seed=seed, form=options)
 
     # ---- tickets ----

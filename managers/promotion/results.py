@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from managers.deciders.learning.training_coordinator import gauntlet_options
+from managers.deciders.learning.feedback_loop_controller import gauntlet_options
 from managers.promotion.records import DryRunGauntletPlan, PromotionResult
 from managers.state.cluster_state import ClusterState
 from managers.state.reason_messages import net_status_reason

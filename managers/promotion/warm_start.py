@@ -8,7 +8,7 @@ import logging
 from contextlib import suppress
 
 from managers.deciders.learning import starting_net
-from managers.deciders.learning.evaluation_budget import describe_learning_owed
+from managers.deciders.learning.evaluation_budget import learning_owed_s
 from managers.deciders.learning.promotion_controller import count_recent_promotions, passed_nets
 from managers.promotion.manual_promotion import ManualPromotion
 from managers.promotion.net_importer import READ_S, NetImporter, model_path_for_digest
@@ -93,10 +93,10 @@ class WarmStarter:
     async def _adapt_next_champion(self) -> None:
         """Adapt at most one champion, because that takes a child process and some seconds."""
         for game in self._settings.current.active_games:
-            if game in self._ready or not self._may_submit_related(game):
+            if game in self._ready or not self._may_submit_related(game) or not self._has_time_for_gauntlet(game):
                 continue
             for source_game, champion in starting_net.list_related_champions(self._source.state, game):
-                if self._tried.get((game, source_game)) != champion and self._has_time_for_gauntlet(game, source_game):
+                if self._tried.get((game, source_game)) != champion:
                     self._tried[game, source_game] = champion
                     await self._adapt_champion(game, source_game, champion)
                     return
@@ -117,18 +117,13 @@ class WarmStarter:
             return False  # a promotion would cancel the adapted net's gauntlet
         return promotion.auto_promote and not promotion.skip_gauntlet
 
-    def _has_time_for_gauntlet(self, game: str, source_game: str) -> bool:
-        """Whether the budget for matches allows testing the champion of `source_game` now."""
+    def _has_time_for_gauntlet(self, game: str) -> bool:
+        """Whether the budget for matches allows testing an adapted net now."""
         state = self._source.state
-        is_learning = state.learner(game).has_learning_started
-        if not is_learning or not describe_learning_owed(state, self._settings.current, game, state.now):
-            return True
         latest = next(state.jobs.finished_for_game(game, "gauntlet"), None)
-        if latest is None:
-            # A champion of as many players is likely to pass, and would discard whatever the game learned meanwhile.
-            return ConfigKey.parse(source_game).players == ConfigKey.parse(game).players
-        # The loop's own gauntlet starts as soon as nothing is owed, so one attempt may follow it without waiting.
-        return latest.task.kind == "gauntlet" and not latest.task.form.asked
+        # The loop's own gauntlet may start as soon as nothing is owed, so one attempt may follow it without waiting.
+        follows_loop = latest is not None and latest.task.kind == "gauntlet" and not latest.task.form.asked
+        return follows_loop or not learning_owed_s(state, self._settings.current, game, state.now)
 
     async def _adapt_champion(self, game: str, source_game: str, champion: str) -> None:
         key = ConfigKey.parse(game)

@@ -56,4 +56,5 @@ class ClusterView:
     progress: Mapping[str, GameProgress] | None = None  # by active game; None if `rental.follow_gains` is off
     settings_revision: int = 0
     paused_games: tuple[str, ...] | None = None  # `ClusterState.rental_paused_games`; None before schema 3
+    final_tests_at: float | None = None  # `ClusterState.final_tests_at`; None before schema 4
     trained_elo: float = 0.0  # the sum of the champions' Elo above the bundled and other supplied nets

@@ -13,6 +13,8 @@ FIRST_MACHINES = 2  # one trains while the other plays, and each can test the ot
 FIRST_GAIN_H = 10
 NEXT_GAIN_H = 3  # a game counts as gaining for this long
 PENDING_TESTS_H = 5  # a gauntlet and a rating on a large board fit, even on a busy machine
+FINAL_TESTS_S = 1200.0  # tests are requested this long before the wait for a gain is over, and at most this often
+FINAL_TESTS_SHARE = 1 / 10  # they are also requested when the money left is this share of what was spent
 SPENDING_H = 10  # a full fleet spends the allowance in one night
 MACHINES_PER_GAME = 16  # about the most that was measured to speed up one trainer
 
@@ -77,6 +79,16 @@ def hourly_dollars_max(ledger: Ledger, machines: int) -> float:
     return _hourly_allowance(tracking)
 
 
+def needs_final_tests(ledger: Ledger, cluster: ClusterView, now: float) -> bool:
+    """Whether the newest nets should be tested now, because renting may soon end for lack of money or of gains."""
+    if cluster.final_tests_at is None or now < cluster.final_tests_at + FINAL_TESTS_S or not ledger.rentals:
+        return False
+    spent_dollars = ledger.spent_dollars - (0.0 if ledger.allowance is None else ledger.allowance.spent_before)
+    if ledger.unspent_dollars <= FINAL_TESTS_SHARE * spent_dollars:
+        return True
+    return ledger.gains is not None and now >= _find_deadline(ledger.gains) - FINAL_TESTS_S
+
+
 def begin_tracking(ledger: Ledger, settings_revision: int, now: float) -> GainTracking:
     """Begin to wait for a gain. A rental that is under way keeps its gains, and its allowance unless that is new."""
     before = ledger.gains
@@ -113,18 +125,23 @@ def _record_gains(
     return tracking.model_copy(update=changes)
 
 
+def _find_deadline(tracking: GainTracking) -> float:
+    """Return when the wait for the next gain is over."""
+    wait_h = NEXT_GAIN_H if tracking.gained_at else FIRST_GAIN_H
+    return tracking.renewed_at + tracking.unwatched_s + wait_h * HOUR_S
+
+
 def _explain_end(tracking: GainTracking, unspent_dollars: float, games: Mapping[str, GameProgress], now: float) -> str:
     """Return why renting ends for lack of gains, or "" if it continues."""
-    wait_h = NEXT_GAIN_H if tracking.gained_at else FIRST_GAIN_H
-    due_at = tracking.renewed_at + tracking.unwatched_s + wait_h * HOUR_S
+    due_at = _find_deadline(tracking)
     if now < due_at:
         return ""
     if not tracking.gained_at:
-        return f"the nets are not getting stronger: no game has gained in {wait_h} hours"
+        return f"the nets are not getting stronger: no game has gained in {FIRST_GAIN_H} hours"
 
     has_pending_test = any(game.is_champion_unrated or 0 < game.untested_since < due_at for game in games.values())
     # The wait is no longer than the rest of the allowance would have lasted, so that it does not prolong the night.
     waited_h = (now - due_at) / HOUR_S
     if has_pending_test and waited_h < PENDING_TESTS_H and waited_h * _hourly_allowance(tracking) < unspent_dollars:
         return ""
-    return f"the nets have stopped getting stronger: no game has gained for over {wait_h} hours"
+    return f"the nets have stopped getting stronger: no game has gained for over {NEXT_GAIN_H} hours"

@@ -1,6 +1,6 @@
 """UsefulMachineLimit: how many rented machines the cluster can use, and why not more. Pure.
 
-More selfplay is useful by default: where training cannot keep up, the loop searches deeper (pacing.py).
+More selfplay is useful by default: where training cannot keep up, the loop searches deeper (recipe.py).
 So each rule here names a situation in which more games would not reach a net, and the lowest limit holds.
 """
 
@@ -13,8 +13,7 @@ from managers.cluster.gpu_efficiency import START_S
 from managers.cluster.usage_records import GpuEfficiency, WasteCause
 from managers.deciders.audit.trust import TrustPolicy
 from managers.deciders.decision import failure_streak
-from managers.deciders.learning.pacing import LearningLoopTuner
-from managers.deciders.scheduling.training_limits import GPUS_PER_RUN
+from managers.deciders.learning.recipe import current_plan
 from managers.jobs.game_counts import COUNTS_PER_S_MAX
 from managers.state.cluster_state import ClusterState
 from managers.state.records.members import Member, NodeTrustOrigin
@@ -82,8 +81,7 @@ def _limits_from_loop_state(state: ClusterState, settings: Settings) -> Iterator
 def _search_depth_limits(state: ClusterState, settings: Settings, rented: int) -> Iterator[UsefulMachineLimit]:
     if settings.selfplay.sims != "auto" or not settings.active_games:
         return
-    tuner = LearningLoopTuner(settings)
-    if all(tuner.choose_sims(state, game) >= SIMS_USEFUL for game in settings.active_games):
+    if all(current_plan(state, settings, game).sims.value >= SIMS_USEFUL for game in settings.active_games):
         reason = f"training has all the games it can use, even at {SIMS_USEFUL} simulations per move"
         yield UsefulMachineLimit(max(BOOTSTRAP_MAX, rented), reason)
 
@@ -117,6 +115,6 @@ def _efficiency_limits(
         machines = max(PROBES, ceil(len(rented) * efficiency.share / (affected or 1.0)))
         is_training_slow = efficiency.bottleneck in {WasteCause.TRAINING_BEHIND, WasteCause.TRAINING_STALLED}
         if is_training_slow and settings.training.concurrency_limit is None:
-            # While games take turns at training, more machines also add training runs.
-            machines = max(machines, GPUS_PER_RUN * len(settings.active_games))
+            # While games take turns at training, more machines also add runs: one trains and one plays each game.
+            machines = max(machines, 2 * len(settings.active_games))
         yield UsefulMachineLimit(machines, reason)

@@ -9,7 +9,6 @@ from managers.cluster.heartbeat_table import NodeReport
 from managers.cluster.usage_records import GpuEfficiency
 from managers.deciders.audit.valid_ratings import with_valid_ratings
 from managers.deciders.decision import failure_streak
-from managers.deciders.learning.growth import next_size
 from managers.deciders.learning.measured_gains import failed_candidate_streak, find_gains, find_stall_time
 from managers.deciders.scheduling.job_resources import uses_gpu
 from managers.rental.cluster_view import ClusterView, GameProgress, RentedNodeActivity
@@ -17,7 +16,7 @@ from managers.rental.proof.records import JOB_STEPS
 from managers.rental.traffic_costs import TrafficReading
 from managers.rental.useful_machines import count_node_games, find_demand_limit, game_counting_delay_s
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import SetRentalPauses
+from managers.state.commands import RequestFinalTests, SetRentalPauses
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.learners import Learner, NetStatus
 from managers.state.records.members import Member
@@ -81,6 +80,7 @@ def build_cluster_view(
         progress=progress,
         settings_revision=0 if state.settings is None else state.settings.revision,
         paused_games=state.rental_paused_games if state.schema_version >= SetRentalPauses.SINCE else None,
+        final_tests_at=state.final_tests_at if state.schema_version >= RequestFinalTests.SINCE else None,
         trained_elo=sum(map(_measure_trained_elo, state.learners.values())),
     )
 
@@ -106,7 +106,7 @@ def measure_progress(state: ClusterState, settings: Settings, game: str) -> Game
         gain_times=tuple(gain.at for gain in gains if learner.nets[gain.sha256].job is not None),
         is_champion_unrated=learner.champion is not None and learner.champion not in learner.ladder_ratings,
         untested_since=_find_untested_time(learner),
-        stalled_since=find_stall_time(learner, can_grow=next_size(state, game, settings) is not None) or 0.0,
+        stalled_since=find_stall_time(learner, can_grow=settings.training.size == "auto") or 0.0,
     )
 
     for kind in ("training", "gauntlet", "selfplay"):

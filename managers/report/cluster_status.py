@@ -6,8 +6,8 @@ from managers.cluster.download_reports import ChampionInstallReports, PendingNet
 from managers.cluster.game_rates import NodeThroughput
 from managers.cluster.hardware_reports import NodeVersions
 from managers.cluster.heartbeat_table import EMPTY_SNAPSHOT, NodesSnapshot
+from managers.deciders.learning.feedback_loop_controller import gauntlet_options
 from managers.deciders.learning.traffic_budgets import should_install_champions
-from managers.deciders.learning.training_coordinator import gauntlet_options
 from managers.deciders.scheduling.node_selector import NodeSelector
 from managers.deciders.sync_strategy import get_selected_strategy
 from managers.promotion.records import PromotionTicket

@@ -3,7 +3,7 @@
 import math
 
 from managers.cluster.usage_records import GpuEfficiency, WasteCause
-from managers.deciders.learning.pacing import GROUP_BATCH_MAX, LearningLoopTuner
+from managers.deciders.learning.recipe import current_plan
 from managers.deciders.scheduling.ddp_groups import DdpGroupPlanner
 from managers.deciders.scheduling.training_groups import ENGINE_NAMES
 from managers.deciders.scheduling.training_limits import diloco_machines_max
@@ -74,32 +74,28 @@ def describe_gpu_efficiency(efficiency: GpuEfficiency) -> GpuEfficiencyStatus:
     return GpuEfficiencyStatus(**dict(efficiency), text=text, why=detail, remedy=remedy)
 
 
-def describe_learning_settings(state: ClusterState, pace: LearningLoopTuner, game: str) -> str:
+def describe_learning_settings(state: ClusterState, settings: Settings, game: str) -> str:
     """Describe what the loop has chosen for selfplay and training. The text is empty until there is a net."""
     learner = state.learner(game)
     net = learner.nets.get(learner.player or "")
     if net is None:
         return ""
 
-    settings = pace.settings
-    size = net.arch
-    sims = pace.choose_sims(state, game)
-    run = pace.choose_run_size(state, game)
-    selfplay_text = f"A {size} net is playing with {sims} simulations per decision"
-    if settings.selfplay.sims == "auto" and sims > pace.min_sims(state, game):
+    plan = current_plan(state, settings, game)
+    selfplay_text = f"A {net.arch} net is playing with {plan.sims.value} simulations per decision"
+    if plan.has_surplus:
         selfplay_text += ", because training could not keep up if games were played faster"
-    multi_node_text = _describe_multi_node_training(state, settings)
+    multi_node_text = _describe_multi_node_training(state, settings, plan.batch.value)
     if settings.training.steps == "auto":
-        return f"{selfplay_text}. Training uses each new position about twice.{multi_node_text}"
-    steps = f"{run.steps} steps" if run.steps else "as many steps as the games allow"
+        return f"{selfplay_text}. Training draws {plan.passes:.2g} samples for each new one.{multi_node_text}"
+    steps = f"{plan.steps.value} steps" if plan.steps.value else "as many steps as the games allow"
     return f"{selfplay_text}. Training runs have {steps}, as set in training.steps.{multi_node_text}"
 
 
-def _describe_multi_node_training(state: ClusterState, settings: Settings) -> str:
-    """Say how many machines may share a training run. The text is empty if only one machine trains."""
+def _describe_multi_node_training(state: ClusterState, settings: Settings, batch: int) -> str:
+    """Say how many machines may share the next run. The text is empty if only one machine trains."""
     if state.schema_version < TrainingChildTask.SINCE:
         return ""
-    batch = GROUP_BATCH_MAX if settings.training.batch_size == "auto" else settings.training.batch_size
     machines_max = DdpGroupPlanner(state, settings).machines_max(batch)
     engine = "ddp"
     if machines_max == 1:

@@ -15,11 +15,11 @@ from managers.cluster.heartbeat_table import EMPTY_SNAPSHOT, NodesSnapshot
 from managers.cluster.self_description import build_gpu_reports
 from managers.cluster.usage_records import GpuEfficiency
 from managers.deciders.audit.valid_ratings import with_valid_ratings
+from managers.deciders.learning.game_samples import count_samples
 from managers.deciders.learning.measured_gains import find_gains, judge_champion
-from managers.deciders.learning.pacing import LearningLoopTuner
-from managers.deciders.learning.signal_computer import UnifiedSignalComputer
 from managers.deciders.learning.starting_net import bundled_net_wait
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.signal_computer import UnifiedSignalComputer
 from managers.events.event_journal import JournalEntry
 from managers.events.records import ActivityLine
 from managers.files.records import MissingShards
@@ -36,6 +36,7 @@ from managers.report.learning.champion_eta import EtaEstimator, SelfplayRate, ca
 from managers.report.learning.champion_strength import explain_missing_rating
 from managers.report.learning.durations import UNKNOWN, FallbackDurationModel
 from managers.report.learning.listings import superseded_elo
+from managers.report.learning.plan_text import describe_plan
 from managers.report.status_lists import NOTE_TYPES, render_findings, render_wait_row
 from managers.runtime.condition import Condition, ConditionKey, ConditionType, dedupe_conditions, pick_top_conditions
 from managers.runtime.duties import DutyStatus
@@ -267,7 +268,6 @@ class _GameStatusBuilder:
         self._inputs = inputs
         self._signals = UnifiedSignalComputer(inputs.settings)
         self._scheduler = SelfplayScheduler(inputs.settings)
-        self._pace = LearningLoopTuner(inputs.settings)
         self._progress = {name: activity.job_progress.progress for name, activity in inputs.work.items()}
         self._shares = self._scheduler.target_shares(inputs.state, inputs.now)
 
@@ -333,7 +333,8 @@ class _GameStatusBuilder:
             training=signals.reason,
             selfplay_share=0.0 if is_paused else self._shares.get(game),
             share_parts=dict(self._scheduler.score_components(inputs.state, game, inputs.now)) if is_trained else {},
-            pace=describe_learning_settings(inputs.state, self._pace, game) if is_trained else "",
+            pace=describe_learning_settings(inputs.state, inputs.settings, game) if is_trained else "",
+            plan=describe_plan(count_samples(state, game), inputs.settings, state.schema_version) if is_trained else (),
             held=learner.held,
             blocked=len(learner.blocked),
             milestones=milestones,

@@ -12,6 +12,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Protocol
 
+from managers.cluster.backlogs import list_collecting_games
 from managers.cluster.forwarded_conditions import LEADER_TYPES
 from managers.cluster.game_rates import GamesPerHourMeter, NodeThroughputMeter
 from managers.cluster.gpu_efficiency import RentedGpuEfficiencyMeter
@@ -290,7 +291,8 @@ class StatusCache:
         """
         if self._node.is_leader:
             withdrawn = self._pipeline.files.guest_withdrawal_times()
-            self._efficiency.record(self._monotonic(), self.state, known_nodes.reports, silent, withdrawn)
+            collecting = list_collecting_games(self.state, self._node.settings)
+            self._efficiency.record(self._monotonic(), self.state, known_nodes.reports, silent, withdrawn, collecting)
         else:
             self._efficiency = RentedGpuEfficiencyMeter()
         self._node.status.gpu_efficiency = self._efficiency.efficiency

@@ -129,6 +129,7 @@ class GameStatus(StateRecord):
     selfplay_share: float | None  # the share of all selfplay that this game should get
     share_parts: dict[str, float]  # parts of the score that the share comes from
     pace: Line = ""  # what the loop has chosen for selfplay and training, and why; "": it has no net yet
+    plan: tuple[Line, ...] = ()  # each value with which the game learns next, and its reason
     held: Line  # why automatic rollbacks are suspended; "" when they are not
     blocked: int
     milestones: tuple[PredictedMilestone, ...]

@@ -14,7 +14,7 @@ from managers.state.records.settings import ClusterSettings
 from managers.state.records.tokens import AdminTokenRecord, GuestInvitation, ViewToken
 from managers.state.records.withdrawals import WithdrawalRecord
 from managers.state.refusals import CommandRefusal
-from managers.state.schema import SCHEMA_NEWEST, VERDICT_SCHEMA, field_added_in_schema
+from managers.state.schema import RECIPE_SCHEMA, SCHEMA_NEWEST, VERDICT_SCHEMA, field_added_in_schema
 
 SMALL_CLUSTER_MAX = 12  # up to this many nodes, all read each other's lists of files
 LAST_RENTAL_SCHEMA = 3  # the first state schema with `last_rental_at`
@@ -114,6 +114,8 @@ class ClusterState(StateRecord):
     last_rental_at: Time | None = field_added_in_schema(LAST_RENTAL_SCHEMA, None)
     # When a machine was last ordered while the cluster had none. The gains of a rental are measured from here.
     rental_began_at: Time = field_added_in_schema(VERDICT_SCHEMA, 0.0)
+    # Nets that were trained before this time are tested, however little they have learned.
+    final_tests_at: Time = field_added_in_schema(RECIPE_SCHEMA, 0.0)
     # Configurations that rented machines do not play, because their Elo has stopped rising. Other machines still play
     # them.
     rental_paused_games: tuple[Game, ...] = field_added_in_schema(3, ())
@@ -126,6 +128,11 @@ class ClusterState(StateRecord):
     def common_search_version(self) -> int:
         """The newest version of the search that every member has."""
         return 1 if self.schema_version == 1 else 2
+
+    @property
+    def working_cores(self) -> int:
+        """The cores of all members that take jobs."""
+        return sum(member.cores for member in self.members.values() if member.is_real and not member.draining)
 
     def learner(self, game: str) -> Learner:
         """The learning state of a configuration; an empty one if there is none yet."""

@@ -33,7 +33,7 @@ from managers.state.records.settings import KEYS_MAX, SettingKey, SettingsChange
 from managers.state.records.tasks import GauntletOptions, JobOutcome, Task
 from managers.state.records.tokens import Expiry, GuestName, GuestOrigin, TokenDigest
 from managers.state.records.withdrawals import WithdrawalRecord
-from managers.state.schema import SCHEMA_NEWEST, field_added_in_schema
+from managers.state.schema import RECIPE_SCHEMA, SCHEMA_NEWEST, field_added_in_schema
 from ringrift_core.config.field_types import NetSize
 from ringrift_core.config.settings_sections import SyncStrategyName
 from ringrift_core.game.config_key import CONFIG_KEYS
@@ -207,6 +207,14 @@ class SetRentalPauses(StateRecord):
 
     kind: Literal["set_rental_pauses"] = "set_rental_pauses"
     games: Annotated[tuple[Game, ...], Field(max_length=len(CONFIG_KEYS))]
+
+
+class RequestFinalTests(StateRecord):
+    """Have the newest nets tested now, because a rental or a timed run is about to end."""
+
+    SINCE = RECIPE_SCHEMA
+
+    kind: Literal["request_final_tests"] = "request_final_tests"
 
 
 class AddViewToken(StateRecord):
@@ -490,7 +498,8 @@ CommandPayload = Annotated[
     | RevokeAdminToken | ReportTrustedAddress | SetSyncStrategy | StartExperiment | ReportExperimentSlots
     | DiscardNodeTrials | EndExperiment | AdoptVariant | TakeRole | YieldRole | SetVoters | ReportSelfplayCount
     | QualifyCandidate | QueueGauntlet | AddNet | Promote | RollBack | SuspendAutoRollbacks | HaltAll | ResumeAll
-    | ChangeSettings | SetBaseline | LabelNet | SetWithdrawal | SetRentalPauses | FinalizeUpgrade,
+    | ChangeSettings | SetBaseline | LabelNet | SetWithdrawal | SetRentalPauses | RequestFinalTests
+    | FinalizeUpgrade,
     Field(discriminator="kind"),
 ]  # fmt: skip
 

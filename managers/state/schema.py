@@ -19,6 +19,8 @@ from ringrift_core.errors import RingriftError
 SCHEMA_NEWEST = schema_header.SCHEMA_NEWEST
 BUNDLED_START_SCHEMA = 3  # the first schema in which a game can start from its bundled net
 VERDICT_SCHEMA = 4  # the first schema with strangers, repeated ratings and the start of a rental
+NO_NET_SCHEMA = 3  # releases that support this schema also know the matchup against the search without a net
+RECIPE_SCHEMA = 4  # the first schema with the window of a run, the simulations of a gauntlet, and final tests
 SINCE_KEY = "x-since-schema"
 FINALIZE_COMMAND = "ringrift-p2p upgrade finalize"
 FINALIZE_HINT = (

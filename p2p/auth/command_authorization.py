@@ -150,6 +150,7 @@ RIGHTS: Mapping[type, RightCheck] = {
     commands.Join: _is_own_join,
     commands.ReportTrustedAddress: _is_about_trusted_sender,
     commands.SetBaseline: _is_trusted_sender,
+    commands.RequestFinalTests: _is_trusted_sender,
     commands.SetWithdrawal: _can_withdraw,
     commands.Invite: _holds_renter_role,
     commands.SetRentalPauses: _holds_renter_role,

@@ -91,6 +91,7 @@ def ringrift_p2p(
         Path | None, typer.Option(help="File with the admin token, which is needed to make changes.")
     ] = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print events as JSON, one object per line.")] = False,
+    stopped_at: Annotated[float | None, typer.Option(hidden=True, help="When `up` will stop this node.")] = None,
     version: VersionOption = False,  # noqa: ARG001 - its callback prints it
 ) -> None:
     """Run a RingRift node until SIGTERM or Ctrl-C, or one of the commands below."""
@@ -119,7 +120,8 @@ def ringrift_p2p(
     loaded = load_cli_settings(config, profile, assignments or [], overrides, games, node_conf)
     for warning in loaded.remarks:
         typer.echo(f"note: {warning}", err=True)
-    raise typer.Exit(run_foreground_node(loaded, NodeRunOptions(must_listen=True), plain=True, as_json=as_json))
+    options = NodeRunOptions(must_listen=True, stopped_at=stopped_at)
+    raise typer.Exit(run_foreground_node(loaded, options, plain=True, as_json=as_json))
 
 
 def main() -> NoReturn:

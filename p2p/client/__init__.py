@@ -16,8 +16,8 @@ from p2p.client.documented import EXPORTS, MEANWHILE
 from p2p.client.not_yet import NotYet
 
 if TYPE_CHECKING:
-    from managers.deciders.learning.signal_computer import UnifiedSignalComputer
     from managers.deciders.scheduling.node_selector import NodeSelector
+    from managers.deciders.signal_computer import UnifiedSignalComputer
     from managers.events.base import DataEventType
     from managers.events.event_router import CoordinatorStats, EventRouter
     from p2p.client.attached import attach, detach

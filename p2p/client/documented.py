@@ -116,7 +116,7 @@ IMPORTS = (
     _exported_row(
         "app.training.unified_signals.UnifiedSignalComputer",
         "`(settings).compute_signals(state, game, now)`; `/status` has the signals of a node",
-        "managers.deciders.learning.signal_computer",
+        "managers.deciders.signal_computer",
     ),
     _exported_row(
         "app.coordination.daemon_manager.get_daemon_manager",

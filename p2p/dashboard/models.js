@@ -126,7 +126,7 @@ const machines = (number) => (isKnown(number) ? `${num(number)} ${plural(number,
 const distinctName = (net, nets) => (!net.name && isKnown(net.version) && nets.some((other) => other !== net
   && !other.name && other.version === net.version) ? `${netName(net)} (${net.sha256.slice(0, 6)})` : modelName(net));
 
-function Versions({ nets, champion, shown, distribution, pace, upload, isPartial }) {
+function Versions({ nets, champion, shown, distribution, pace, plan, upload, isPartial }) {
   const [limit, setLimit] = useState(SHOWN);
   const [query, setQuery] = useState('');
   // The list of all games may lack this game's older nets. They are requested when someone looks for them.
@@ -142,6 +142,8 @@ function Versions({ nets, champion, shown, distribution, pace, upload, isPartial
   return html`<${Head} title="Nets">${upload}
       <${SearchBox} label="Find a net" placeholder="Name, version, digest" query=${query} onChange=${setQuery} /><//>
     ${pace && html`<p class="s pace">${pace}</p>`}
+    ${plan?.length > 0 && html`<details class="s plan"><summary>Plan</summary>
+      <ul>${plan.map((line) => html`<li>${line}</li>`)}</ul></details>`}
     <section class="panel rows"><table>
       <thead><tr><th>Net</th><th class="hid">Digest</th><th class="r">Wins vs bundled net</th><th
         class="r">Elo</th><th class="r hid">Champion for</th><th
@@ -214,7 +216,7 @@ export function Models({ place, status, session, say }) {
   const named = all.find((it) => it.sha256.startsWith(asked));
   const game = named?.game ?? asked;
   const nets = all.filter((it) => it.game === game);
-  const pace = games.find((it) => it.game === game)?.pace;
+  const { pace, plan } = games.find((it) => it.game === game) ?? {};
   const champion = nets.find((it) => it.role === 'champion');
   const net = named ?? champion;
   const gate = useAnswer(net ? `models/${net.sha256}/gate` : null, 300);
@@ -243,7 +245,8 @@ export function Models({ place, status, session, say }) {
       ${thresholds.length > 0 && html`<${Head} title="Gauntlet" /><section
         class="panel rows"><table><tbody>${thresholds.map(([who, share]) => html`<tr><td><b>${who}</b></td><td
         class="s">must win more than ${percent(share)} of its games</td></tr>`)}</tbody></table></section>`}
-      <${Versions} nets=${nets} shown=${{}} distribution=${{}} pace=${pace} upload=${upload} isPartial=${isPartial} />`;
+      <${Versions} nets=${nets} shown=${{}} distribution=${{}} pace=${pace} plan=${plan} upload=${upload}
+        isPartial=${isPartial} />`;
   }
   const byDigest = new Map(nets.map((it) => [it.sha256, it]));
   const rows = allMatchups(gate.data);
@@ -280,5 +283,5 @@ export function Models({ place, status, session, say }) {
       ${!record && html`<a class="b" href="#games/net/${net.sha256}">Games of this net</a>`}
     </div></div><${Lineage} key=${net.sha256} net=${net} /></div>
     <${Versions} nets=${nets} champion=${champion} shown=${net} distribution=${distribution} pace=${pace}
-      upload=${upload} isPartial=${isPartial} />`;
+      plan=${plan} upload=${upload} isPartial=${isPartial} />`;
 }

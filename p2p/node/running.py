@@ -8,6 +8,7 @@ a limit. After a first signal the jobs stop cleanly and return to the queue; a s
 """
 
 import asyncio
+import logging
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
 from contextlib import asynccontextmanager, suppress
@@ -18,7 +19,7 @@ from managers.local_node import LocalNode
 from managers.pipeline import EVERYTHING, Pipeline
 from managers.report.learning.champion_strength import RatingWait, describe_champions
 from managers.report.status_cache import StatusCache
-from managers.state.commands import Join
+from managers.state.commands import Join, RequestFinalTests
 from managers.state.ports import JobProcess
 from managers.state.reducers.counters import count_promotions
 from p2p.api.port_security import load_listener_security
@@ -51,6 +52,9 @@ INSTALL_CHECK_S = 1.0  # the time between two checks whether the last champion i
 INSTALL_CHECKS_MAX = 60
 RATING_CHECK_S = 1.0  # the time between two checks whether the last champion is rated
 NO_PORTS = {"port": 0, "metrics_port": 0, "health_port": 0}  # only the Unix socket is open
+FINAL_TESTS_SHARE = 0.1  # the newest nets are tested when this share of a timed run is left
+
+logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +66,14 @@ class NodeRunOptions:
     must_listen: bool = False  # True: a port that is taken is an error, and port 0 picks a free one
     # Runs beside the node, which stops when it returns. It must return after a stop signal, but may finish work first.
     companion: Callable[[Node, ShutdownState, NodeDisplay], Coroutine[None, None, None]] | None = None
+    stopped_at: float | None = None  # the unix time at which another process will stop the node
+
+    @property
+    def seconds_left(self) -> float | None:
+        """The time until a timed run ends."""
+        if self.minutes is not None:
+            return 60 * self.minutes
+        return None if self.stopped_at is None else self.stopped_at - wall_clock()
 
     def after(self, seconds: float) -> "NodeRunOptions":
         """Return the same limits with `seconds` less time, for a restart of the node."""
@@ -190,6 +202,8 @@ async def _wait_for_stop(server: NodeHttpServer, limits: NodeRunOptions, stop: S
     ]
     if limits.champions is not None:
         stop_causes.append(_wait_for_rated_champions(node.local, server.board, limits.champions))
+    if (seconds_left := limits.seconds_left) is not None:
+        stop_causes.append(_request_final_tests(node.local, seconds_left))
     tasks = [asyncio.ensure_future(cause) for cause in stop_causes]
     address_change = asyncio.ensure_future(node.addresses.moved.wait())
     try:
@@ -202,6 +216,17 @@ async def _wait_for_stop(server: NodeHttpServer, limits: NodeRunOptions, stop: S
         for task in (*tasks, address_change):
             task.cancel()
         await asyncio.gather(*tasks, address_change, return_exceptions=True)
+
+
+async def _request_final_tests(node: LocalNode, seconds_left: float) -> None:
+    """Have the newest nets tested shortly before a timed run ends. Never returns, since that would stop the node."""
+    await asyncio.sleep((1 - FINAL_TESTS_SHARE) * seconds_left)
+    if node.state.schema_version >= RequestFinalTests.SINCE and not node.state.is_guest(node.name):
+        try:
+            await node.write(RequestFinalTests())
+        except RingriftError as error:
+            logger.warning("could not request the final tests: %s", error)
+    await asyncio.Future()
 
 
 async def _wait_for_rated_champions(node: LocalNode, board: StatusCache, champions: int) -> None:

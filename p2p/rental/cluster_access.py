@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 from managers.local_node import LocalNode
 from managers.rental.cluster_view import ClusterView
 from managers.rental.view_builder import RenterObservations, build_cluster_view
-from managers.state.commands import CommandPayload, Drain, SetRentalPauses
+from managers.state.commands import CommandPayload, Drain, RequestFinalTests, SetRentalPauses
 from managers.state.records.members import RENTER
 from p2p.membership.join.bootstrap import NodeContact, list_voter_contacts
 from p2p.membership.join.guest_tokens import create_join_token
@@ -78,6 +78,10 @@ class LiveClusterAdapter:
     async def pause_games(self, games: tuple[str, ...]) -> None:
         """Keep rented machines from playing these games, and let them play all others."""
         await self._write_command(SetRentalPauses(games=games))
+
+    async def request_final_tests(self) -> None:
+        """Have the newest nets tested now."""
+        await self._write_command(RequestFinalTests())
 
     async def remove_node(self, node: str) -> None:
         """Remove a node that is gone, or never joined."""

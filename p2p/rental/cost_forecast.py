@@ -69,6 +69,7 @@ class CostForecast(StateRecord):
     blockers: tuple[str, ...] = ()  # everything that would prevent renting, each with its remedy
     other_machines: tuple[str, ...] = ()  # what other RingRift clusters have rented with the same accounts
     spending_rule: str = ""  # if set, the figures above are for the time in which all games gain
+    learning_plan: tuple[str, ...] = ()  # how the first of `games` learns next, with the reasons
 
 
 async def forecast_at_live_prices(

@@ -13,7 +13,7 @@ from typing import Protocol
 from managers.rental import actions, deadlines, ledger_updates
 from managers.rental.auto_scaling import CLOSED_S, NO_OFFERS, AutoScaler, count_useful_machines
 from managers.rental.cluster_view import ClusterView
-from managers.rental.gain_tracking import follow_gains
+from managers.rental.gain_tracking import follow_gains, needs_final_tests
 from managers.rental.ledger import Ledger, Rental, RentalPhase
 from managers.rental.limits import release_over_limits, release_unneeded
 from managers.rental.machine_health import extend_deadlines_after_pause, update_rental_phases
@@ -82,6 +82,9 @@ class RenterClusterProtocol(Protocol):
 
     async def pause_games(self, games: tuple[str, ...]) -> None:
         """Keep rented machines from playing these games, and let them play all others."""
+
+    async def request_final_tests(self) -> None:
+        """Have the newest nets tested now."""
 
     async def remove_node(self, node: str) -> None:
         """Remove a node that is gone, or never joined."""
@@ -397,6 +400,7 @@ class Renter:
         stop_times = actions.shutdowns_to_postpone(self.ledger, self._settings)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._publish_paused_games(cluster))
+            tasks.create_task(self._request_final_tests(cluster, now))
             tasks.create_task(run_concurrently(departed_nodes, self._remove_node, NODE_CALLS, UPKEEP_S))
             for name, provider in self._providers.items():
                 tasks.create_task(self._destroy_all(provider, [rental for rental in ending if rental.provider == name]))
@@ -432,6 +436,14 @@ class Renter:
             logger.warning("could not change the games of rented machines yet: %s", error)
         else:
             logger.info("games that are paused on rented machines: %s", ", ".join(games) or "none")
+
+    async def _request_final_tests(self, cluster: ClusterView, now: float) -> None:
+        if not needs_final_tests(self.ledger, cluster, now):
+            return
+        try:
+            await self._cluster.request_final_tests()
+        except RingriftError as error:  # the next poll tries again
+            logger.warning("could not request the final tests yet: %s", error)
 
     async def _refresh_machine_lists(self, age_s: float = 0.0) -> None:
         """Read the machine lists that are older than `age_s`. An unused account is read only every SWEEP_S."""

@@ -20,8 +20,8 @@ class Hyperparameters(BaseModel):
         gt=0,
         le=1,
         description=(
-            "peak learning rate of the first training run; later runs use half of it; unless it is set, a young loop "
-            "from scratch raises their rate up to fivefold"
+            "peak learning rate of the first training run; later runs use half of it if it is set, and otherwise "
+            "the plan chooses theirs"
         ),
     )
     weight_decay: float = Field(default=1e-4, ge=0, le=1, description="weight decay")

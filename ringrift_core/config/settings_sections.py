@@ -49,7 +49,7 @@ class SelfplaySettings(SettingsSection):
     )
     sims: Annotated[Sims | Literal["auto"], AutoNumberAnnotation(16)] = Field(
         default="auto",
-        description="simulations per decision in a full search; auto: 16 or 32, or more if training falls behind",
+        description="simulations per decision in a full search; auto: the plan chooses it",
     )
     cheap_sims: int | None = Field(
         default=None, ge=0, le=100_000, description="simulations in a fast search; null: a quarter of `sims`"
@@ -59,8 +59,8 @@ class SelfplaySettings(SettingsSection):
         gt=0,
         le=1,
         description=(
-            "share of searches that are full rather than fast; null: 1 if `sims` is below 32 or a loop on CPUs "
-            "has chosen it, otherwise 0.3"
+            "share of searches that are full rather than fast; null: 1 if `sims` is below 32, or if neither `sims` nor "
+            "`cheap_sims` is set, otherwise 0.3"
         ),
     )
     opening_max: int = Field(
@@ -76,10 +76,7 @@ class SelfplaySettings(SettingsSection):
         default=1,
         ge=1,
         le=2,
-        description=(
-            "version of the search with which nets play; 1 in state schema 1. If it is not set, CPUs use 2 to improve "
-            "the bundled nets of square8_2p and hex8_2p"
-        ),
+        description="version of the search with which nets play; the plan chooses it unless it is set",
     )
     target_weight: float | None = Field(
         default=None,
@@ -106,14 +103,18 @@ class TrainingSettings(Hyperparameters, SettingsSection):
     """When a candidate is trained, and how."""
 
     trigger_threshold_games: int = Field(
-        default=300, ge=1, le=100_000_000, description="new games needed before the next training run"
+        default=300,
+        ge=1,
+        le=100_000_000,
+        description="new games needed before the next training run; the plan chooses it unless it is set",
     )
     trigger_threshold_samples: int | None = Field(
         default=None,
         ge=1,
         le=10_000_000_000,
         description=(
-            "new samples needed before the next training run, unless trigger_threshold_games is set; null: count games"
+            "new samples needed before the next training run, unless trigger_threshold_games is set; "
+            "null: the plan chooses it"
         ),
     )
     min_interval_seconds: float = Field(
@@ -124,7 +125,7 @@ class TrainingSettings(Hyperparameters, SettingsSection):
         ge=1,
         le=1024,
         description=(
-            "maximum number of concurrent training runs; unless it is set, it rises to one for every two GPUs, or "
+            "maximum number of concurrent training runs; unless it is set, it rises to one for each GPU, or "
             "without GPUs for every four cores"
         ),
     )
@@ -148,10 +149,7 @@ class TrainingSettings(Hyperparameters, SettingsSection):
     )
     size: NetSize | Literal["auto"] = Field(
         default="auto",
-        description=(
-            "net size to grow to; auto: start small, and grow after enough samples or when a size has levelled "
-            "off, up to the largest size that `serve` can search in time"
-        ),
+        description="net size to grow to; auto: the plan chooses it",
     )
     net_version: NetVersion = Field(
         default=NET_VERSION,
@@ -169,10 +167,10 @@ class TrainingSettings(Hyperparameters, SettingsSection):
     )
     steps: Annotated[Steps | Literal["auto"], AutoNumberAnnotation(300)] = Field(
         default="auto",
-        description="steps per later training run; auto: about two samples per new row; 0: as many as the data allows",
+        description="steps per later training run; auto: the plan chooses it; 0: as many as the data allows",
     )
     batch_size: Annotated[BatchSize | Literal["auto"], AutoNumberAnnotation(256)] = Field(
-        default="auto", description="samples per step; auto: 256, and up to 8,192 in long runs or on many GPUs"
+        default="auto", description="samples per step; auto: the plan chooses it"
     )
     ema_decay: float = Field(
         default=0.999, ge=0, lt=1, description="per-step decay of the moving average of weights that gets published"
@@ -214,7 +212,7 @@ class TrainingSettings(Hyperparameters, SettingsSection):
 
 
 class EvaluationSettings(SettingsSection):
-    """Gauntlets, canaries and ratings; all agents play with 64 simulations, as the gate says."""
+    """Gauntlets, canaries and ratings."""
 
     games: int = Field(default=50, ge=1, le=1_000_000, description="minimum number of games per opponent")
     games_max: int | None = Field(
@@ -234,11 +232,11 @@ class EvaluationSettings(SettingsSection):
     )
     shadow_games_per_config: int = Field(default=15, ge=1, le=100_000, description="games per player in a canary")
     time_share: float = Field(
-        default=0.25,
+        default=0.15,
         gt=0,
         le=1,
         description=(
-            "share of time that may be spent on gauntlets and ratings (at least half until the first champion); "
+            "the most time that gauntlets and ratings may take, as a share (at least half until the first champion); "
             "1: test every net, and make training wait for the result"
         ),
     )
@@ -256,7 +254,7 @@ class EvaluationSettings(SettingsSection):
         ge=1,
         le=2000,
         description=(
-            "games per opponent in the rating of a champion; null: 100 or 200 on the small boards and 64 on the large "
+            "games per opponent in the rating of a champion; null: 200 on the small boards and 64 on the large "
             "ones, at most games_max"
         ),
     )

@@ -21,4 +21,5 @@ SHAPES: dict[str, BoardSpec] = {
     "hexagonal": BoardSpec(hexagonal=True, size=12, rings_per_player=96, line_lengths=(4, 4, 4), border_grows=False),
 }
 BOARD_TYPES = tuple(SHAPES)
+LARGE_BOARDS = frozenset({"square19", "hexagonal"})
 PLAYER_COUNTS = (2, 3, 4)

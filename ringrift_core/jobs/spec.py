@@ -166,6 +166,8 @@ class TrainingSpec(Hyperparameters, BaseSpec):
     # Samples ever made, including those in deleted shards. With 0, those in `data` are counted.
     rows_made: Annotated[int, Field(ge=0, le=1 << 53)] = 0
     recent_window: bool = False  # draw only from the newest samples; for runs between which selfplay adds games
+    # The number of newest samples to draw from; 0 derives it from the two fields above.
+    window: Annotated[int, Field(ge=0, le=1 << 53, exclude_if=lambda window: not window)] = 0
     save_every: Annotated[int, Field(ge=1)] = 500  # steps between two saved states
     precision: Annotated[Literal["auto", "fp32", "bf16"], CaseInsensitive] = "auto"  # auto: the faster on this machine
     device: Device = "auto"
@@ -219,7 +221,7 @@ class GauntletSpec(BaseSpec):
     # If False, the ablations still decide the verdict, but are left out of the result file so that 0.4.0 can read it.
     store_ablations: bool = True
     qualify_games: Annotated[int, Field(ge=0)] = 64  # length of the match before the gate; 0 skips it
-    # Simulations of all nets. Only a gauntlet with the default can lead to a promotion.
+    # Simulations of all nets. Outside a cluster, only a gauntlet with the default can lead to a promotion.
     sims: Annotated[int, Field(ge=0, le=100_000)] = NET_SIMS
     search: SearchVersion = 1  # also selects the opening book
     record: GameRecordingSpec | None = None  # None: no game is recorded with search data

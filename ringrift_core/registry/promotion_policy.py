@@ -38,6 +38,7 @@ class PresentState:
     rules_digest: str
     blocked: frozenset[str] = frozenset()
     stores_ablations: bool = True  # False until an upgraded cluster is finalized
+    sims: int | None = None  # the simulations that all nets must have played with; None: NET_SIMS
 
 
 class PromotionKind(Enum):
@@ -109,8 +110,9 @@ class PromotionPolicy:
             yield conflict
         if candidate.sha256 in present.blocked:
             yield f"{candidate.sha256} is blocked"
-        if candidate.sims != NET_SIMS:
-            yield f"tested with {candidate.sims} simulations, but the gate requires {NET_SIMS}"
+        sims = present.sims or NET_SIMS
+        if candidate.sims != sims:
+            yield f"tested with {candidate.sims} simulations, but the gate requires {sims}"
         if not all(agent.uses_default_search(candidate.search) for agent in result.agents):
             yield "the gate requires the same search version for all nets, without search options"
         if not result.rows:
@@ -118,11 +120,11 @@ class PromotionPolicy:
 
         alpha = alpha_for_nth_candidate(result.candidate_number)
         for matchup in result.rows:
-            yield from _matchup_refusal_reasons(matchup, self._rules[key.players][matchup.opponent], alpha)
+            yield from _matchup_refusal_reasons(matchup, self._rules[key.players][matchup.opponent], alpha, sims)
         yield from _wrong_opponent_reasons(result, present)
 
 
-def _matchup_refusal_reasons(matchup: MatchupResult, rule: MatchupTestSpec, alpha: float) -> Iterator[str]:
+def _matchup_refusal_reasons(matchup: MatchupResult, rule: MatchupTestSpec, alpha: float, sims: int) -> Iterator[str]:
     """Yield every reason why a matchup does not satisfy the gate's rule for its opponent."""
     against_text = f"against {matchup.opponent} {matchup.agent.sha256[:16]}"
     score = f"{matchup.share:.1%} of {matchup.games} games"
@@ -156,10 +158,10 @@ def _matchup_refusal_reasons(matchup: MatchupResult, rule: MatchupTestSpec, alph
         )
     if matchup.opponent is OpponentRole.NO_NET and matchup.agent.sha256 != UNIFORM_DIGEST:
         yield f"wrong opponent: {matchup.agent.sha256[:16]} played as {matchup.opponent.label}"
-    if built_in is None and matchup.agent.sims != NET_SIMS:
+    if built_in is None and matchup.agent.sims != sims:
         yield (
             f"tested {against_text} with {matchup.agent.sims} simulations for that opponent, but the gate "
-            f"requires {NET_SIMS}"
+            f"requires {sims}"
         )
 
 

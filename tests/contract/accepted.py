@@ -142,9 +142,14 @@ ACCEPTED = {
             {"settings: compute_with_settings": {"raises": None}},
         ),
         Accepted(
-            ("0.3.0",),
-            "As in 0.1 and 0.2, the production profile trains after 1500 games.",
-            {"settings: profile production": {"training.trigger_threshold_games": 1500}},
+            ("0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"),
+            "Tuning: the plan chooses when a run starts, in every profile but the demo.",
+            {"settings: profile production": {"training.trigger_threshold_games": 300}},
+        ),
+        Accepted(
+            ("0.2.0", "0.3.0", "0.4.0", "0.5.0"),
+            "Tuning: with the canaries, matches then take at most a fifth of the time.",
+            {"settings: profile local": {"evaluation.time_share": 0.15}},
         ),
         Accepted(
             ("0.2.0", "0.3.0"),

@@ -10,7 +10,7 @@ from math import perm
 from pathlib import Path
 
 PEAK_SHARE = 0.4  # of the dense 16-bit peak that convolutions reach
-NARROW = {"nano": 0.25, "micro": 0.5}  # of that, where channels do not fill the matrix units
+NARROW = {"2x32": 0.125, "nano": 0.25, "micro": 0.5}  # of that, where channels do not fill the matrix units
 BANDWIDTH_SHARE = 0.85
 LAUNCH_S = 3e-6  # a kernel, on the GPU
 FP32 = 2.0  # a batch in fp32 (TF32) takes this many times as long

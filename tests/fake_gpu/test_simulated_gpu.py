@@ -8,12 +8,11 @@ import pynvml
 import pytest
 import torch
 
-from ringrift_core.nn.architecture_presets import ARCHS
 from ringrift_core.nn.autotune.inference_settings import load_net_into_evaluator, random_positions
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from tests.fake_gpu import fake_torch
 from tests.fake_gpu.cost_model import CONTEXT_BYTES, NETS, SEARCH_S, activation_bytes, process_bytes, time_shares
-from tests.fake_gpu.count_nets import count_net
+from tests.fake_gpu.count_nets import SIZES, count_net
 from tests.fake_gpu.driver import FOLDER, Driver
 from tests.fake_gpu.fake_cuda import STREAM_POOL
 from tests.fake_gpu.nvml import SimulatedNvml
@@ -59,7 +58,7 @@ def start(gpu):
 
 
 def test_the_table_has_the_costs_of_the_shipped_nets():
-    assert NETS.keys() == {(board, size) for board in SEARCH_S for size in ARCHS}
+    assert NETS.keys() == {(board, size) for board in SEARCH_S for size in SIZES}
     assert vars(count_net("hex8", "micro")) == pytest.approx(vars(NETS["hex8", "micro"]), rel=0.05)
 
 

@@ -42,6 +42,9 @@ WASTED = "budget spent after the last real gain, %"
 FALSE_GAINS = "champions that were shown as a gain without one"
 CLEAR_GAIN_ELO = 75.0  # in three hours; about what two ratings on a small board can tell apart
 PAUSED_EARLY = "games paused or ended while still gaining"
+READ = "samples that a run has read, %"
+READ_EARLY = "  those of the first two hours, %"
+UNTESTED = "most untested training of a game, %"
 
 
 def run_night(curve: str, budget: float, seed: int = 1, games: int = 12) -> NightResult:
@@ -60,13 +63,41 @@ def measure_work_per_dollar(night: NightResult) -> float:
     return busy_s / 60 / night.fleet.bill()
 
 
+def list_work_figures(night: NightResult) -> Iterator[Figure]:
+    """What the rented GPUs did, and how much of it was read and tested."""
+    sim = night.fleet.sim
+    rented = [node for node in sim.nodes.values() if node is not sim.owner]
+    bill = night.fleet.bill()
+    selfplay_s = sum(node.selfplay_gpu_s for node in rented)
+    training_s = sum(node.training_gpu_s for node in rented)
+    rented_s = sum(machine.ended_at - machine.made_at for machine in night.fleet.market.every.values())
+    yield Figure("selfplay per dollar, minutes of a busy GPU", measure_work_per_dollar(night))
+    yield Figure("GPUs busy with selfplay and training, %", 100 * (selfplay_s + training_s) / rented_s)
+    yield Figure(
+        "positions evaluated per dollar, millions", sum(node.selfplay_positions for node in rented) / 1e6 / bill
+    )
+
+    shards = [shard for node in rented for shard in node.written]
+    early_shards = [shard for shard in shards if shard.at <= BEGAN_AT + 2 * HOUR]
+    for name, group in ((READ, shards), (READ_EARLY, early_shards)):
+        read_samples = sum(shard.rows for shard in group if shard.draws)
+        yield Figure(name, 100 * read_samples / sum(shard.rows for shard in group), least=90)
+    yield Figure(UNTESTED, 100 * max(map(_measure_untested_share, sim.state.learners.values())), most=10)
+
+
+def _measure_untested_share(learner) -> float:
+    """Return the share of a game's training that came after its latest net with a verdict."""
+    nets = [net for net in learner.nets.values() if net.job is not None]
+    tested_samples = max((net.samples_total for net in nets if net.gauntlet is not None), default=0)
+    return 1 - tested_samples / nets[-1].samples_total if nets else 0.0
+
+
 def list_gain_figures(night: NightResult) -> Iterator[Figure]:
     sim = night.fleet.sim
     budget = night.scenario.budget
     bill = night.fleet.bill()
     yield Figure("hours", sim.t / HOUR)
     yield Figure("most machines at a time", max(poll[1] for poll in night.polls))
-    yield Figure("selfplay per dollar, minutes of a busy GPU", measure_work_per_dollar(night))
 
     if night.scenario.curve == "endless":
         trained_games = {net.game for net in sim.world.experience.values()}
@@ -169,7 +200,8 @@ def main() -> int:
             began = process_time()
             night = run_night(curve, budget, seed)
             cost = Figure("CPU seconds of the simulation", process_time() - began)
-            results[name] = [astuple(figure) for figure in (*list_gain_figures(night), *list_cost_figures(night), cost)]
+            figures = (*list_gain_figures(night), *list_work_figures(night), *list_cost_figures(night), cost)
+            results[name] = [astuple(figure) for figure in figures]
             if options.results:
                 options.results.write_text(json.dumps(results))
             if options.details:

@@ -10,7 +10,7 @@ import json
 from collections.abc import Callable
 from dataclasses import asdict, dataclass
 
-from managers.deciders.learning.training_coordinator import TrainingCoordinator
+from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from ringrift_core.config.schema import Settings
 from tests.sim.cluster.simulator import ClusterSim, SimPlan
 

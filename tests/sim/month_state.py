@@ -9,10 +9,10 @@ from collections.abc import Callable
 from time import process_time
 
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
-from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.job_dispatcher import Dispatcher
 from managers.deciders.scheduling.queue_populator import QueuePopulator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from managers.report.node_status import StatusInputs, build_node_status
 from managers.report.status_records import encode_status
 from managers.state.cluster_state import ClientLastResult, ClusterState, CommandResult

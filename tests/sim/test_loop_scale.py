@@ -27,7 +27,7 @@ def test_nets_keep_coming_rows_are_used_and_gpus_are_busy(gpus, least):
     sim = ClusterSim(plan_of(gpus))
     for _ in range(HOURS):
         found = last_hour(sim, gpus)
-    assert found.longest_without_net_s <= 600
+    assert found.longest_without_net_s <= (600 if gpus else 1800)  # a trained net waits for 250,000 samples
     assert least <= found.samples_per_row <= 4
     assert found.commands_per_s <= 2
     assert gpus == 0 or found.lost <= 0.03

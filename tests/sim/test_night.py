@@ -6,7 +6,7 @@ import pytest
 
 from managers.deciders.audit import trust
 from managers.deciders.decision import Decision
-from managers.deciders.learning.training_coordinator import TrainingCoordinator
+from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from managers.rental import view_builder
 from managers.rental.useful_machines import UsefulMachineLimit
 from tests.sim.cluster.night_figures import NET_WAIT, OWNER_CORES, REACHED, RENTED, list_figures
@@ -20,9 +20,10 @@ def missed(night: NightResult) -> list[str]:
     return [figure.name for figure in list_figures(night) if not figure.is_met and figure.name != OWNER_CORES]
 
 
-@pytest.mark.parametrize("size", ["auto", "huge"])
-def test_a_night_meets_its_targets(size):
-    night = simulate(replace(SHORT, size=size))
+@pytest.mark.parametrize(("size", "hours"), [("auto", 3), ("huge", 10)])
+def test_a_night_meets_its_targets(size, hours):
+    """A huge net's games take so long that a tenth of a short night goes into those that the end cuts off."""
+    night = simulate(replace(SHORT, size=size, hours=hours))
     assert missed(night) == []
 
 

@@ -88,7 +88,7 @@ def check_backups(root: Path, backups: int) -> Counter[str]:
             totals.update(merges=len(world["n1"].shards() - stems), shards_deleted=len(stems - world["n1"].shards()))
 
     with patch.multiple(
-        shard_retention, SPARE_GB=1e9, replay_window_size=lambda _rows: WINDOW_ROWS
+        shard_retention, SPARE_GB=1e9, reachable_samples=lambda _total, _new: WINDOW_ROWS
     ):  # the disk always seems full
         run(root, test, ("n1",))
     assert totals["merges"] >= backups // 2

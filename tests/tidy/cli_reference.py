@@ -242,6 +242,7 @@ def word_of(argument: Any) -> str:
 def section(name: str, command: Any) -> str:
     """One command: help, usage, notes, options."""
     options = [parameter for parameter in command.params if parameter.param_type_name == "option"]
+    options = [option for option in options if not option.hidden]
     arguments = [parameter for parameter in command.params if parameter.param_type_name == "argument"]
     usage = "".join(f" {word_of(argument)}" for argument in arguments)
     lines = [f"## {name}", "", command.help, "", f"`{name}{' [OPTIONS]' if options else ''}{usage}`", ""]

@@ -107,7 +107,7 @@ def test_a_weak_champion_is_rolled_back(cluster):
 
 
 def test_an_owner_that_does_not_compute_supplies_the_bundled_nets_and_a_worker_improves_one(cluster):
-    local = start(cluster, "a", "profile=improve", "training.trigger_threshold_samples=300").local
+    local = start(cluster, "a", "profile=improve", "training.trigger_threshold_samples=300", "training.steps=10").local
     cluster.wait(lambda: len(local.installer.installed) == 12)
     assert not local.state.jobs.finished
     assert not local.state.jobs.active

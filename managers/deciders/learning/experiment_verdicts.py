@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from managers.deciders.learning.training_coordinator import LATER_RATE
+from managers.deciders.learning.recipe import LATER_RATE
 from managers.state.cluster_state import ClusterState
 from managers.state.records.experiments import Experiment, ExperimentStatus
 from managers.state.records.settings import SettingValue

@@ -1,30 +1,32 @@
 """FeedbackLoopController: queues gauntlets of the newest net, and cancels outdated ones.
 
-Learning does not wait for verdicts: the newest net gets a gauntlet whenever gauntlets have not taken more than their
-share of the time. Gauntlets that ended without a verdict or met a former champion are repeated.
+Learning does not wait for verdicts: the newest net gets a gauntlet when the plan says so, unless matches have taken
+their share of the time. Gauntlets that ended without a verdict or met a former champion are repeated.
 """
 
 from collections.abc import Callable, Iterator
+from math import ceil
 
 from managers.deciders.decision import Decision, backoff_condition, wait_condition
 from managers.deciders.learning.evaluation_budget import (
     COOLDOWN_S_MAX,
-    FULL_TIME_SHARE,
-    describe_learning_owed,
     gauntlet_cooldown_s,
     gauntlet_time_share,
-    limit_gauntlet_games,
+    learning_owed_s,
 )
-from managers.deciders.learning.training_coordinator import gauntlet_options
-from managers.deciders.learning.young_loop import count_samples_until_first_test
+from managers.deciders.learning.game_samples import trace_lineage
+from managers.deciders.learning.recipe import FULL_TIME_SHARE, Plan, current_plan
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, CommandPayload, QueueGauntlet
 from managers.state.reason_messages import net_status_reason
 from managers.state.records.jobs import JobStatus
 from managers.state.records.learners import Learner, NetRecord, NetStatus
-from managers.state.records.tasks import GauntletTask
+from managers.state.records.tasks import GauntletOptions, GauntletTask
 from managers.state.reducers.apply_command import derive_seed
 from ringrift_core.config.schema import Settings
+from ringrift_core.players.names import NET_SIMS
+
+GAUNTLET_PRIORITY = 80
 
 
 class FeedbackLoopController:
@@ -65,11 +67,13 @@ class FeedbackLoopController:
             return Decision(waits=(pause,))
         if any(job.status is not JobStatus.QUEUED for job in gauntlets):
             return Decision()  # an earlier net is still being tested
-        if reason := self._explain_delay(state, learner, now):
+        plan = current_plan(state, self._settings, learner.game)
+        is_first_attempt = net.status is NetStatus.UNJUDGED and net.aborted is None
+        if reason := self._explain_delay(state, learner, plan, now, is_first_attempt=is_first_attempt):
             return Decision(waits=(wait_condition(learner.game, "gauntlet", reason),))
 
         seed = derive_seed(f"{self._settings.seed}/gauntlet/{net.sha256}", state.seq)
-        options = limit_gauntlet_games(state, self._settings, learner.game, gauntlet_options(self._settings))
+        options = gauntlet_options(self._settings, plan.test_sims.value)
         payload = QueueGauntlet(game=learner.game, candidate=net.sha256, seed=seed, form=options)
         if is_stale:
             reason = "the champion has changed"
@@ -80,20 +84,26 @@ class FeedbackLoopController:
         waits = (wait_condition(learner.game, "gauntlet", f"tested again: {reason}"),) if reason else ()
         return Decision((payload,), waits)
 
-    def _explain_delay(self, state: ClusterState, learner: Learner, now: float) -> str:
+    def _explain_delay(
+        self, state: ClusterState, learner: Learner, plan: Plan, now: float, *, is_first_attempt: bool
+    ) -> str:
         """Return why the time is better spent on learning than on a gauntlet, or "" if it is not."""
-        if samples := count_samples_until_first_test(state, self._settings, learner.game):
-            return f"the first gauntlet starts when the net has trained on {samples:,} more samples"
+        untested_since = trace_lineage(learner).untested_since
+        if untested_since is not None and untested_since <= state.final_tests_at:
+            return ""
+        if is_first_attempt and (missing_draws := plan.draws_until_test.value):
+            return f"the next gauntlet starts when the net has trained on {missing_draws:,} more samples"
+
         share = gauntlet_time_share(state, learner.game, self._settings.evaluation.time_share)
         ratings = state.jobs.active_for_game(learner.game, "rating")
         is_rating = any(job.started_at is not None and now < job.started_at + COOLDOWN_S_MAX for job in ratings)
         if share < FULL_TIME_SHARE and is_rating:  # on a large board, a rating may take as long as the next gauntlet
             return "the next gauntlet follows the rating of the champion"
         cause = f"because gauntlets and ratings may use only {share:.0%} of the time"
-        if learning := describe_learning_owed(state, self._settings, learner.game, now):
-            return f"the next gauntlet starts after {learning}, {cause}"
         if (cooldown_s := gauntlet_cooldown_s(state, learner.game, share, now)) > 0:
             return f"the next gauntlet starts in {cooldown_s:.0f} s, {cause}"
+        if is_first_attempt and (owed_s := learning_owed_s(state, self._settings, learner.game, now)):
+            return f"the next gauntlet starts after {ceil(owed_s / 60)} more core-minutes of learning, {cause}"
         return ""
 
     def _cancel_outdated(self, state: ClusterState, learner: Learner) -> Iterator[CommandPayload]:
@@ -114,3 +124,20 @@ def newest_candidate(learner: Learner) -> NetRecord | None:
     """The latest net that a training job of this cluster made."""
     trained_nets = [net for net in learner.nets.values() if net.job is not None]
     return trained_nets[-1] if trained_nets else None
+
+
+def gauntlet_options(settings: Settings, sims: int = NET_SIMS) -> GauntletOptions:
+    """The thresholds, games and priority of a candidate's gauntlet, from the settings."""
+    evaluation = settings.evaluation
+    promotion = settings.promotion
+    return GauntletOptions(
+        games=evaluation.games,
+        games_max=evaluation.games_max,
+        random=promotion.random_win_rate,
+        heuristic=promotion.heuristic_win_rate,
+        champion=promotion.vs_previous_win_rate,
+        anchors_max=evaluation.anchors_max,
+        priority=GAUNTLET_PRIORITY,
+        attempts_max=settings.jobs.attempts_max,
+        sims=sims,
+    )

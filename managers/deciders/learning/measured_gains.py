@@ -7,22 +7,20 @@ an hour on a large one. docs/design/rental.md explains the rules.
 from collections.abc import Iterable, Sequence
 from math import inf
 
+from managers.deciders.learning.growth import DRAWS_TO_REACH, next_size
 from managers.deciders.learning.net_history_cache import cache_until_nets_change
+from managers.state.records.adopted_nets import list_reigns_since_adoption
 from managers.state.records.learners import Learner, NetRecord, NetStatus, Reign
 from managers.state.records.rating_lookups import find_start_strength, list_strengths, list_surviving_reigns
 from ringrift_core.evaluation.elo_conversion import elo_to_win_rate
 from ringrift_core.evaluation.ratings.gain_verdict import Outcome, Verdict
 from ringrift_core.evaluation.ratings.gains import judge_gain
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.net_cost import count_parameters
 
 SMALL_STEPS_MAX = 3  # so many promotions in a row end a plateau without being a gain, since small steps add up
 NEAR_MISS_ELO = 15.0  # a failed candidate that was this far ahead of the champion counts as half a failed test
-FAILED_TESTS = 4  # tests without a gain after which a size has levelled off
-STALLED_TESTS = 2 * FAILED_TESTS  # tests without a gain after which a game has stalled
-PLATEAU_SAMPLES = 1 << 23  # the shortest plateau of `nano` and larger nets; two cores need about two hours for it
+STALLED_TESTS = 4  # tests without a gain after which a game has stalled
 # Gains slow down as training continues, so a plateau must also make up this share of all trained samples.
-LEVELLED_OFF_SHARE = 0.1
 STALLED_SHARE = 1 / 3
 
 
@@ -65,33 +63,25 @@ def find_gains(learner: Learner, rental_began_at: float = 0.0) -> Sequence[Reign
 
 
 @cache_until_nets_change
-def has_levelled_off(learner: Learner) -> bool:
-    """Whether nets of the present size have stopped gaining."""
+def find_stall_time(learner: Learner, *, can_grow: bool) -> float | None:
+    """Return the time since which STALLED_TESTS nets of the present size have been trained and tested in vain.
+
+    Return None if the game may still gain, which includes that its net grows before its training has doubled.
+    """
     player = learner.nets.get(learner.player or "")
     if player is None:
-        return False
-    nets = _list_plateau_nets(learner)
-    return _have_had_their_turn(learner, [net for net in nets if net.arch == player.arch])
-
-
-@cache_until_nets_change
-def find_stall_time(learner: Learner, *, can_grow: bool) -> float | None:
-    """Return the time since which STALLED_TESTS nets have been trained and tested in vain.
-
-    Return None if the game may still gain, which includes that a larger net has yet to have its turn.
-    """
-    best = _find_last_progress(learner)
-    nets = _list_plateau_nets(learner)
+        return None
+    nets = [net for net in _list_plateau_nets(learner) if net.arch == player.arch]
     if _count_failed_tests(learner, nets) < STALLED_TESTS:
         return None
-    if _count_samples(learner, nets) < STALLED_SHARE * _count_all_samples(learner):
+    if _count_samples(learner, nets) < STALLED_SHARE * _count_samples(learner, learner.nets.values()):
         return None
 
     # The smallest nets can become a first champion, so without one there is no point in waiting for a larger net.
-    if best is not None:
-        larger_nets = [net for net in nets if net.arch != best.arch]
-        if (can_grow or larger_nets) and not _have_had_their_turn(learner, larger_nets):
-            return None
+    larger_size = next_size(learner.game, player.arch) if can_grow else None
+    draws = player.samples_total
+    if learner.champion and larger_size and DRAWS_TO_REACH[larger_size] / 2 <= draws < DRAWS_TO_REACH[larger_size]:
+        return None
     return _select_tested(nets)[-STALLED_TESTS].at
 
 
@@ -108,6 +98,24 @@ def failed_candidate_streak(learner: Learner) -> int:
     return count
 
 
+def elo_with_margin(learner: Learner, sha256: str | None) -> tuple[float, float] | None:
+    """A net's Elo and 95 % margin with the search that gauntlets use; None when it is not rated."""
+    rating = learner.rating(sha256)
+    return None if rating is None else (rating.elo, rating.margin)
+
+
+def elo_gain_per_hour(learner: Learner) -> float:
+    """Elo gained per hour from the first to the latest rated champion, by their latest ratings; 0 if unknown."""
+    rated = [(reign.at, elo_with_margin(learner, reign.sha256)) for reign in list_reigns_since_adoption(learner)]
+    points = [(at, rating[0]) for at, rating in rated if rating is not None]
+    if not points:
+        return 0.0
+    first_at, first_elo = points[0]
+    last_at, last_elo = points[-1]
+    hours = (last_at - first_at) / 3600
+    return (last_elo - first_elo) / hours if hours > 0 else 0.0
+
+
 def _find_last_progress(learner: Learner) -> NetRecord | None:
     """Return the latest champion that is at most SMALL_STEPS_MAX promotions after a gain or the start."""
     reigns = list_surviving_reigns(learner)
@@ -119,22 +127,11 @@ def _find_last_progress(learner: Learner) -> NetRecord | None:
     return learner.nets.get(reigns[index].sha256)
 
 
-@cache_until_nets_change
 def _list_plateau_nets(learner: Learner) -> Sequence[NetRecord]:
     """List the nets that the cluster has trained since the game last made progress, or all if it never did."""
     start = _find_last_progress(learner)
     start_at = -inf if start is None else start.at
     return [net for net in learner.nets.values() if net.at > start_at and net.job is not None]
-
-
-def _have_had_their_turn(learner: Learner, nets: Sequence[NetRecord]) -> bool:
-    """Whether these nets without a gain have had enough tests and enough training."""
-    if _count_failed_tests(learner, nets) < FAILED_TESTS:
-        return False
-    relative_size = count_parameters(learner.game, nets[0].arch) / count_parameters(learner.game, "nano")
-    total_samples = _count_all_samples(learner)
-    needed_samples = max(PLATEAU_SAMPLES * min(1.0, relative_size), LEVELLED_OFF_SHARE * total_samples)
-    return _count_samples(learner, nets) >= needed_samples
 
 
 def _select_tested(nets: Iterable[NetRecord]) -> list[NetRecord]:
@@ -149,11 +146,6 @@ def _count_failed_tests(learner: Learner, nets: Iterable[NetRecord]) -> float:
         is_near_miss = net.status is NetStatus.NOT_PASSED and (net.champion_share or 0.0) >= near_miss_share
         count += 0.5 if is_near_miss else 1.0
     return count
-
-
-@cache_until_nets_change
-def _count_all_samples(learner: Learner) -> int:
-    return _count_samples(learner, learner.nets.values())
 
 
 def _count_samples(learner: Learner, nets: Iterable[NetRecord]) -> int:

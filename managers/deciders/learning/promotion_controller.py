@@ -12,14 +12,15 @@ from dataclasses import dataclass, replace
 
 from managers.deciders.decision import Decision, wait_condition
 from managers.deciders.learning.feedback_loop_controller import newest_candidate
+from managers.deciders.learning.recipe import TRAINED
 from managers.deciders.learning.starting_net import is_adapted_champion
-from managers.deciders.scheduling.release_requirements import NO_NET_SCHEMA
 from managers.runtime.condition import ConditionType
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Promote
 from managers.state.records.learners import Learner, NetRecord, NetStatus
 from managers.state.records.tasks import GauntletTask
+from managers.state.schema import NO_NET_SCHEMA
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult
@@ -133,6 +134,8 @@ class PromotionController:
 
         # The verdict in the state is only a node's report, so apply the policy to the games themselves.
         context = replace(build_promotion_context(learner), stores_ablations=state.schema_version >= NO_NET_SCHEMA)
+        if learner.champion is not None and result.candidate.sims == TRAINED.test_sims:
+            context = replace(context, sims=TRAINED.test_sims)
         if context.stores_ablations and not result.isolates_net:
             self.outdated.add(stem)
         decision = self._policy.decide(result, context)

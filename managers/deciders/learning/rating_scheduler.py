@@ -8,9 +8,8 @@ from collections.abc import Collection
 from typing import NamedTuple
 
 from managers.deciders.decision import Decision, backoff_condition, failure_streak, wait_condition
-from managers.deciders.learning.evaluation_budget import evaluation_cooldown_s, is_short_of_cores
+from managers.deciders.learning.evaluation_budget import evaluation_cooldown_s
 from managers.deciders.learning.measured_gains import find_gains
-from managers.deciders.scheduling.job_resources import LARGE_BOARDS
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
 from managers.state.records.ladder_ratings import LINKS_MAX, RatingLink, RatingTask
@@ -20,13 +19,13 @@ from managers.state.records.tasks import GauntletOutcome
 from managers.state.reducers.apply_command import derive_seed
 from managers.state.schema import VERDICT_SCHEMA
 from ringrift_core.config.schema import Settings
+from ringrift_core.game.board_types import LARGE_BOARDS
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.ladder import ladder_rungs
 from ringrift_core.players.names import NEWEST_EXPERT, VERSIONED_EXPERTS
 from ringrift_core.players.strangers import list_strangers
 
 RATING_PRIORITY = 85  # above the loop's gauntlets; below canaries, and gauntlets that a person waits for
-SHORT_RATING_GAMES = 100  # per opponent, where cores are scarce and several copies of it search in each game
 LONG_MATCH_FACTOR = 4  # halves the error against the bundled net
 LINK_STEP_ELO = 100.0  # distance between two links; each link adds its error, so a chain should have few
 LINK_GAP_ELO_MAX = 150.0  # a net so far ahead is a link itself, or its successor might get only a bound
@@ -89,8 +88,7 @@ class RatingScheduler:
             model=reign.sha256,
             bundled=NEWEST_EXPERT,
             links=() if has_failed else choose_links(learner),
-            games=self._games_per_opponent(state, game),
-            quick=is_short_of_cores(state, self._settings),
+            games=self._games_per_opponent(game),
             no_net_baseline=not _has_passed_no_net_baseline(state, learner, reign),
             seed=derive_seed(f"{self._settings.seed}/rating/{reign.sha256}", state.seq),
         )
@@ -126,13 +124,11 @@ class RatingScheduler:
             return 0.0
         return evaluation_cooldown_s([previous], self._settings.evaluation.time_share, now)
 
-    def _games_per_opponent(self, state: ClusterState, game: str) -> int:
+    def _games_per_opponent(self, game: str) -> int:
         evaluation = self._settings.evaluation
         if evaluation.rating_games is not None:
             return evaluation.rating_games
         games = choose_match_lengths(game).opponent
-        if ConfigKey.parse(game).players > 2 and is_short_of_cores(state, self._settings):
-            games = min(games, SHORT_RATING_GAMES)
         return min(games, evaluation.games_max or games)
 
 

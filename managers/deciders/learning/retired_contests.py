@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from managers.deciders.decision import Decision
-from managers.deciders.learning.growth import choose_larger_size
+from managers.deciders.learning.recipe import current_plan
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel
 from managers.state.records.jobs import Job
@@ -48,8 +48,9 @@ class NetSizes(NamedTuple):
 
 
 def choose_net_sizes(state: ClusterState, game: str, net: NetRecord, settings: Settings) -> NetSizes:
-    """Return the result of `choose_larger_size`, without a rival size."""
-    return NetSizes(choose_larger_size(state, game, settings))
+    """Return the size to which the plan grows the net, without a rival size."""
+    size = current_plan(state, settings, game).size.value
+    return NetSizes(None if size == net.arch else size)
 
 
 def decide_rival_training(settings: Settings, coordinator: object, state: ClusterState, now: float) -> Decision:

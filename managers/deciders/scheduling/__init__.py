@@ -4,16 +4,16 @@
        ^                  |                          |
        +------------------+--------------------------+  retried, requeued, or the node's lease has expired
 
-1. Queue. ../learning queues runs, gauntlets, ratings and canaries. gauntlet_splitter.py adds parts of gauntlets,
-   training_groups.py helpers of runs, and trial_scheduler.py trials of experiments. queue_populator.py fills the
-   remaining cores with selfplay of the configurations that selfplay_scheduler.py chooses.
+1. Queue. ../learning queues gauntlets, ratings and canaries, and training_coordinator.py the runs of its recipe.
+   gauntlet_splitter.py adds parts of gauntlets, training_groups.py helpers of runs, and trial_scheduler.py trials of
+   experiments. queue_populator.py fills the remaining cores with selfplay, as selfplay_scheduler.py divides it.
 2. Order. job_dispatcher.py takes the queued jobs by priority, which for most kinds rises while they wait.
 3. Filter and rank. node_selector.py rules out nodes that are unfit or not trusted with the job, and scores the rest.
 4. Fit. The job goes to the best node that has the capacity (free_capacity.py) for its needs (job_resources.py),
    preempting selfplay if necessary. A job that fits nowhere stays queued, with a reason for each node.
 5. Take back. job_reaper.py requeues the jobs of silent nodes, and jobs that do not start.
 
-No plan is kept between passes. Each pass starts from the replicated state, which refuses commands that come too late.
+Nothing is kept between passes. Each pass starts from the replicated state, which refuses commands that come too late.
 
 Terms:
     lease      a node's hold on its jobs, which lasts while the node is in contact

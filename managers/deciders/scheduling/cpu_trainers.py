@@ -17,24 +17,8 @@ RUN_CORES_MAX = 4  # the most cores of a run whose benefit is measured
 
 def count_training_cores(state: ClusterState) -> int:
     """Count the cores that training should have at all times. It is 0 in a small cluster, and in one with a GPU."""
-    if has_working_gpu(state):
-        return 0
-    return count_working_cores(state) // CORES_PER_TRAINER
-
-
-def is_small_cpu_cluster(state: ClusterState) -> bool:
-    """Whether the cluster has no GPU, and too few cores to keep one trainer busy."""
-    return not has_working_gpu(state) and count_working_cores(state) < CORES_PER_TRAINER
-
-
-def has_working_gpu(state: ClusterState) -> bool:
-    """Whether any member that takes jobs has a GPU."""
-    return any(member.gpus for member in _working_members(state))
-
-
-def count_working_cores(state: ClusterState) -> int:
-    """Count the cores of all members that take jobs."""
-    return sum(member.cores for member in _working_members(state))
+    has_gpu = any(member.gpus for member in _working_members(state))
+    return 0 if has_gpu else state.working_cores // CORES_PER_TRAINER
 
 
 def count_idle_cores(state: ClusterState, settings: Settings) -> int:

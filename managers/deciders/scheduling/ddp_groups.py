@@ -97,10 +97,6 @@ class DdpGroupPlanner:
         """The size of the largest group for a batch size."""
         return max((self.group_size(host, batch).machines for host in self._possible_hosts), default=1)
 
-    def gpus_max(self, batch: int) -> int:
-        """The most GPUs that a run in the network can use with a batch size."""
-        return max((self.usable_rank_count(host, batch) for host in self._possible_hosts if host.gpus), default=0)
-
     @cached_property
     def _possible_hosts(self) -> list[Member]:
         """The members that could host a run. If the cluster has GPUs, only those with a GPU can."""

@@ -8,9 +8,6 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from managers.deciders.audit.trust import TrustPolicy
 from managers.deciders.decision import Decision, backoff_condition
-from managers.deciders.learning.evaluation_budget import FULL_TIME_SHARE, is_short_of_cores
-from managers.deciders.learning.starting_net import is_adapted_champion
-from managers.deciders.learning.young_loop import needs_fast_feedback
 from managers.deciders.scheduling.cpu_trainers import find_dedicated_trainers
 from managers.deciders.scheduling.gauntlet_parts import PendingChunk, find_gauntlet_part_jobs, part_chunk
 from managers.deciders.scheduling.release_requirements import GetNodeSchemas, find_too_old_nodes
@@ -64,7 +61,7 @@ class GauntletSplitter:
         cancellations = tuple(_cancel_unneeded_parts(job, parts, ahead))
         cancelled_ids = {payload.job for payload in cancellations}
         parts_max = self._parts_max(state, job, unfit)
-        if not ahead or not parts_max or self._prefers_selfplay(state, task):
+        if not ahead or not parts_max:
             return Decision(cancellations)
         pause = backoff_condition(state, job.game, "part", now, self._settings.safety.max_consecutive_failures)
         if pause is not None:
@@ -79,19 +76,6 @@ class GauntletSplitter:
         )
         enqueues = (Enqueue(task=part_task, priority=job.priority, attempts_max=1) for part_task in tasks)
         return Decision((*cancellations, *enqueues))
-
-    def _prefers_selfplay(self, state: ClusterState, task: GauntletTask) -> bool:
-        """Whether the other nodes should keep playing selfplay, because nothing waits for the verdict.
-
-        A young net wins most matchups in their first chunk, so the parts that follow it would be discarded. Where
-        cores are scarce, any discarded part is time that another game could have used.
-        """
-        net = state.learner(task.game).nets.get(task.candidate)
-        is_adapted = net is not None and is_adapted_champion(state, task.game, net)
-        is_requested = task.form.dry_run or (task.form.asked and not is_adapted)
-        if is_requested or self._settings.evaluation.time_share >= FULL_TIME_SHARE:
-            return False
-        return needs_fast_feedback(state, self._settings, task.game) or is_short_of_cores(state, self._settings)
 
     def _parts_max(self, state: ClusterState, job: Job, unfit: Mapping[str, str]) -> int:
         """How many parts may be active: one per other node with a spare core, at most `evaluation.split_max`."""

@@ -23,7 +23,6 @@ from types import MappingProxyType
 
 from managers.deciders.audit.trust import TrustPolicy
 from managers.deciders.decision import Decision, describe_retry, wait_condition
-from managers.deciders.learning.gpu_runs import nodes_without_gpu
 from managers.deciders.scheduling.child_jobs import rank_nodes_for_child_job
 from managers.deciders.scheduling.cpu_trainers import find_dedicated_trainers
 from managers.deciders.scheduling.ddp_groups import DdpGroupPlanner, gpus_used_for_batch
@@ -34,6 +33,7 @@ from managers.deciders.scheduling.free_capacity import (
     ReportedCapacity,
     usable_gpus,
 )
+from managers.deciders.scheduling.gpu_runs import nodes_without_gpu
 from managers.deciders.scheduling.job_resources import GB, gpu_slots, job_memory_bytes, process_memory_bytes
 from managers.deciders.scheduling.node_selector import NodeSelector, RankedNode
 from managers.deciders.scheduling.release_requirements import GetNodeSchemas

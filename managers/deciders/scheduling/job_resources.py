@@ -9,6 +9,7 @@ from managers.state.records.jobs import Job
 from managers.state.records.tasks import NET_FREE_EVALUATORS, SelfplayTask, Task, TrainingTask, effective_task
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.settings_sections import GPU_SLOTS_MAX
+from ringrift_core.game.board_types import LARGE_BOARDS
 
 SAMPLES_PER_DEVICE = 1024  # smallest part of a batch for each device; with less, several are no faster than one
 GPU_WAIT_S = 600.0  # how long a run waits for a GPU to recover, before learning continues on CPUs
@@ -21,7 +22,6 @@ LARGE_GAMES_BYTES = 400 * MB  # measured at 270 MB on square19 and 380 MB on hex
 NET_BYTES = 750 * MB  # measured at 490 to 680 MB for games with a net, and 740 MB for training on a small board
 LARGE_TRAINING_BYTES = 1_200 * MB  # measured at 1,150 MB on hexagonal
 CUDA_BYTES = 800 * MB  # extra when the net runs on a GPU: libraries, pinned memory, and more games in play
-LARGE_BOARDS = frozenset({"square19", "hexagonal"})
 
 
 def uses_gpu(task: Task) -> bool:

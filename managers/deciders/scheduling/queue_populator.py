@@ -37,7 +37,6 @@ from managers.state.commands import Cancel, Enqueue
 from managers.state.records.jobs import QUEUED_MAX, Job, JobStatus
 from managers.state.records.tasks import NET_FREE_EVALUATORS, SelfplayTask
 from ringrift_core.config.schema import Settings
-from ringrift_core.jobs.spec import PLAYOUT_CAP_SIMS_MIN
 
 SELFPLAY_PRIORITY = 50
 SURPLUS_MAX = 64  # this many jobs may stay queued without a free core, since absent nodes often come back
@@ -172,7 +171,7 @@ class QueuePopulator:
                 yield self._cancel_for_inactive_game(job)
             elif job.task.model != tasks[job.game].model and self._has_outdated_net(job, job.task.model, now):
                 yield Cancel(job=job.id, reason="selfplay has switched to another net")
-            elif self._has_outdated_sims(state, job, job.task, tasks[job.game].sims, now):
+            elif self._has_outdated_sims(job, job.task, tasks[job.game].sims, now):
                 yield Cancel(job=job.id, reason=f"selfplay uses {tasks[job.game].sims} simulations now")
             elif state.settings is not None and fields(job.task) != fields(tasks[job.game]):
                 yield Cancel(job=job.id, reason="the selfplay settings have changed")
@@ -206,16 +205,17 @@ class QueuePopulator:
         is_late = self._runtime_s(job, now) >= OUTDATED_JOBS * self._time_slice_s
         return model in NET_FREE_EVALUATORS or job.started_at is None or is_late
 
-    def _has_outdated_sims(self, state: ClusterState, job: Job, task: SelfplayTask, sims: int, now: float) -> bool:
+    def _has_outdated_sims(self, job: Job, task: SelfplayTask, sims: int, now: float) -> bool:
         """Whether a job should end because new jobs use another number of simulations."""
         if task.sims == sims or task.model in NET_FREE_EVALUATORS:
             return False
-        # The doubling that starts playout-cap randomisation leaves less than a third of the samples. That is worth a
-        # restart where the surplus is paid for.
-        starts_playout_cap = task.sims < PLAYOUT_CAP_SIMS_MIN <= sims
-        makes_surplus = SHALLOW * task.sims <= sims or (starts_playout_cap and state.is_rented(job.node or ""))
-        is_shallow = self._settings.selfplay.sims == "auto" and not task.games and makes_surplus
-        return is_shallow or self._runtime_s(job, now) >= self._time_slice_s
+        runtime_s = self._runtime_s(job, now)
+        is_planned = self._settings.selfplay.sims == "auto" and not task.games
+        # A deeper search ends a surplus, and the plan then returns to the search that caused it. So a deep job stays
+        # longer, or all jobs would restart every few minutes.
+        if is_planned and task.sims > sims:
+            return runtime_s >= OUTDATED_JOBS * self._time_slice_s
+        return (is_planned and SHALLOW * task.sims <= sims) or runtime_s >= self._time_slice_s
 
     @property
     def _time_slice_s(self) -> float:

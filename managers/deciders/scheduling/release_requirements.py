@@ -3,8 +3,8 @@
 from collections.abc import Callable, Mapping
 
 from managers.state.records.tasks import GauntletPartTask, GauntletTask, Task
+from managers.state.schema import NO_NET_SCHEMA
 
-NO_NET_SCHEMA = 3  # releases that support this state schema also know the matchup against the search without a net
 CANNOT_TEST_FIRST_CHAMPION = "its release is too old to test a first champion, so upgrade RingRift there"
 
 GetNodeSchemas = Callable[[], Mapping[str, int]]  # the newest schema that each node supports, where that is known

@@ -3,8 +3,7 @@
 A configuration's score is a weighted sum of five parts in [0, 1]: how stale its games are, how fast its Elo grows, its
 curriculum weight, how few of its champion's games failed, and how many games the next training lacks. Scores become
 shares with a floor each, and the next job goes to the configuration that is furthest behind its share. Nothing is
-random, so the same state gives the same choice and no configuration starves. Where cores are scarce, the shares are
-also weighted by the gains so far (game_weights.py).
+random, so the same state gives the same choice and no configuration starves.
 
 Curriculum weights are computed from the state on each call and never stored. Through an exponential moving average,
 each net moves the weight towards its maximum (promoted, passed) or its minimum (not passed, rolled back).
@@ -19,12 +18,11 @@ from itertools import chain, islice, takewhile
 from math import ceil
 
 from managers.deciders.decision import backoff_condition, failure_streak, wait_condition
-from managers.deciders.learning.pacing import LearningLoopTuner
-from managers.deciders.learning.signal_computer import elo_gain_per_hour
+from managers.deciders.learning.measured_gains import elo_gain_per_hour
+from managers.deciders.learning.recipe import current_plan
 from managers.deciders.learning.starting_net import bundled_net_wait
-from managers.deciders.learning.training_coordinator import TrainingCoordinator
-from managers.deciders.scheduling.game_weights import compute_game_weights
 from managers.deciders.scheduling.job_resources import gpu_slots
+from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.training_limits import GPUS_PER_TRAINER
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
@@ -86,7 +84,6 @@ class SelfplayScheduler:
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
         self._training = TrainingCoordinator(settings)
-        self._tuner = LearningLoopTuner(settings)
 
     def get_hybrid_job_targets(self, member: Member) -> SelfplayJobTargets:
         """Plan one job per GPU slot and one per remaining core. Every GPU job also keeps a core busy."""
@@ -155,22 +152,17 @@ class SelfplayScheduler:
         floor = self._settings.scheduler.min_share_per_game(len(games))
         total = sum(scores.values())
         share_above_floors = 1.0 - floor * len(games)
-        shares = {
+        return {
             game: floor + share_above_floors * (scores[game] / total if total else 1 / len(games)) for game in games
         }
-
-        weights = compute_game_weights(state, self._settings)
-        if len(set(weights.values())) <= 1:
-            return shares
-        weighted_total = sum(weights[game] * shares[game] for game in games)
-        return {game: weights[game] * shares[game] / weighted_total for game in games}
 
     def score_components(self, state: ClusterState, game: str, now: float) -> Mapping[str, float]:
         """The weighted parts of a configuration's score, by name; they explain its share."""
         weights = self._settings.scheduler.weights.normalised
         learner = state.learner(game)
         newest_game_at = learner.total_data.newest_at
-        needed_games, new_games = self._training.games_needed_and_new(learner)
+        needed_games = current_plan(state, self._settings, game).run_games.value
+        new_games = learner.untrained_data.games
         curriculum = self._settings.curriculum
         weight = curriculum_weight(learner, self._settings, now)
         weight_range = curriculum.weight_max - curriculum.weight_min
@@ -245,8 +237,9 @@ class SelfplayScheduler:
 
     def choose_sims(self, state: ClusterState, game: str) -> int:
         """Simulations of a full search in a configuration's selfplay."""
-        is_bootstrap = state.learner(game).current is None
-        return self._settings.selfplay.bootstrap_sims if is_bootstrap else self._tuner.choose_sims(state, game)
+        if state.learner(game).current is None:
+            return self._settings.selfplay.bootstrap_sims
+        return current_plan(state, self._settings, game).sims.value
 
     def build_task(self, state: ClusterState, game: str) -> SelfplayTask:
         """The task of a selfplay job of a configuration that is queued now."""
@@ -254,6 +247,7 @@ class SelfplayScheduler:
         learner = state.learner(game)
         model = self.choose_model(state, game)
         is_bootstrap = learner.current is None
+        plan = current_plan(state, self._settings, game)
 
         opponents = []
         if not is_bootstrap and selfplay.heuristic_share:
@@ -266,12 +260,12 @@ class SelfplayScheduler:
             model=model,
             sims=self.choose_sims(state, game),
             cheap_sims=None if is_bootstrap else selfplay.cheap_sims,
-            full_share=None if is_bootstrap else self._tuner.choose_full_share(state, game),
+            full_share=None if is_bootstrap else plan.full_share,
             opening_max=selfplay.opening_max,
             drawn_decisions=selfplay.drawn_decisions,
             opponents=tuple(SelfplayOpponent(model=name, share=share) for name, share in opponents),
         )
-        search_version = self._tuner.choose_search_version(state, game)
+        search_version = plan.search_version.value
         if is_bootstrap or search_version == 1:
             return task
         return task.model_copy(update={"search_version": search_version, "target_weight": selfplay.target_weight})

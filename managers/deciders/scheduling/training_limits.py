@@ -16,12 +16,11 @@ from ringrift_core.config.settings_sections import MACHINES_MAX
 
 # One GPU in this many may train, which is enough to draw each sample twice if selfplay uses 32 simulations.
 GPUS_PER_SHARE = 5
-GPUS_PER_RUN = 2  # GPUs that the cluster needs for each concurrent run, so that at least half of them only play
 # One trainer and the most players that were measured to speed it up (docs/measurements.md#surplus-selfplay).
 # The measurement used CPUs; the same ratio is assumed for GPUs.
 GPUS_PER_TRAINER = 16
 GUEST_GPUS_MAX = 8  # at most this many GPUs of a guest count, whatever it claims
-RUN_S = 300.0  # a run takes at most about this long, so that a new net comes every few minutes
+RUN_S = 300.0  # a run that takes longer than this is slow
 # A run gets one machine for each such period of work; with much less, a helper would spend most of its time starting.
 SHARE_S = 90.0
 
@@ -46,13 +45,13 @@ def gpu_trainers(state: ClusterState, settings: Settings) -> list[Member]:
 
 
 def concurrent_runs_max(state: ClusterState, settings: Settings) -> int:
-    """How many configurations may train at the same time."""
+    """How many configurations may train at the same time. Any GPU trains instead of playing when a run is due."""
     if (limit := settings.training.concurrency_limit) is not None:
         return limit
     games = len(settings.active_games)
     if games == 1:
         return 1
-    runs = count_training_cores(state) or sum(gpu_counts_per_trainer(state, settings)) // GPUS_PER_RUN
+    runs = count_training_cores(state) or sum(gpu_counts_per_trainer(state, settings))
     return max(1, min(games, runs))
 
 

@@ -114,7 +114,7 @@ class EtaEstimator:
         """Estimate the time until the end of the next gauntlet, given the time until the next candidate."""
         until_started = until_trained
         if self.guess is not None:
-            until_testable = until_trained.followed_by(self.guess.first_gauntlet_delay(game))
+            until_testable = until_trained.followed_by(self.guess.next_gauntlet_delay(game))
             until_started = until_testable.in_parallel(self.guess.owed_learning_time(game, self.now))
         return until_started.followed_by(self.typical_job_duration(game, "gauntlet"))
 

@@ -10,11 +10,9 @@ from functools import cache
 from operator import add
 from statistics import median
 
-from managers.deciders.learning.evaluation_budget import compute_learning_owed
-from managers.deciders.learning.pacing import BATCH_MIN, PASSES, RUN_OVERHEAD_S
-from managers.deciders.learning.training_coordinator import SAMPLES_PER_GAME
-from managers.deciders.learning.young_loop import count_samples_until_first_test
-from managers.deciders.scheduling.game_weights import compute_game_weights
+from managers.deciders.learning.evaluation_budget import learning_owed_s
+from managers.deciders.learning.game_samples import count_samples
+from managers.deciders.learning.recipe import BATCH_MIN, YOUNG, current_plan, plan_due_run, plan_game
 from managers.jobs.progress_estimator import MatchupLengthForecast, gauntlet_opponent_roles
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job
@@ -24,13 +22,14 @@ from ringrift_core.game.board_types import SHAPES
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.geometry import list_cells
 
+RUN_OVERHEAD_S = 10.0  # about what a job takes to begin and to end
 RANGE_SAMPLES_MIN = 3  # this many measurements are enough to give a range
 FEW_SAMPLES_FACTOR = 1.5  # with fewer measurements, their range is widened by this factor
 CELLS = 64  # the number of cells of the board on which the costs were measured
 
 # Each cost is a pair: the seconds on that board, and the power of the number of cells with which they grow.
 HEURISTIC_GAME = (0.025, 1.9)  # a selfplay game without a net
-NET_GAME = (0.2, 1.3)  # a selfplay game with a net
+NET_GAME = (0.2, 1.3)  # a selfplay game with a young net
 GAUNTLET_GAME = (0.2, 1.3)  # a gauntlet game against a player that does not search
 STEP = (0.15, 1.0)  # a training step with BATCH_MIN samples
 
@@ -94,8 +93,8 @@ class FallbackDurationModel:
         if not cores:
             return UNKNOWN
         by_net = self.state.learner(game).current is not None
-        game_s = scale_cost_to_board_size(game, NET_GAME if by_net else HEURISTIC_GAME)
-        return self._time_on_shared_cores(game, count * game_s, by_net=by_net)
+        game_s = self._net_game_s(game) if by_net else scale_cost_to_board_size(game, HEURISTIC_GAME)
+        return self._time_on_shared_cores(count * game_s, by_net=by_net)
 
     def job_duration(self, game: str, kind: str, job: Job | None = None) -> TimeEstimate:
         """Estimate the duration of a training run or a gauntlet. Without a `job`, estimate that of the next one."""
@@ -111,31 +110,34 @@ class FallbackDurationModel:
         )
         return self._with_uncertainty(weighted_games * scale_cost_to_board_size(game, GAUNTLET_GAME))
 
-    def first_gauntlet_delay(self, game: str) -> TimeEstimate:
-        """Estimate for how long a new net still plays and trains before it is tested."""
-        samples = count_samples_until_first_test(self.state, self.settings, game)
-        if not samples:
+    def next_gauntlet_delay(self, game: str) -> TimeEstimate:
+        """Estimate for how long a game still plays and trains before the plan tests its net."""
+        samples = count_samples(self.state, game)
+        plan = plan_game(samples, self.settings)
+        draws = plan.draws_until_test.value
+        if not draws:
             return NOW
-        selfplay_s = samples / PASSES / SAMPLES_PER_GAME * scale_cost_to_board_size(game, NET_GAME)
-        training_s = samples / BATCH_MIN * scale_cost_to_board_size(game, STEP)
-        return self._time_on_shared_cores(game, selfplay_s + training_s)
+        selfplay_s = draws / plan.passes / samples.samples_per_game * self._net_game_s(game)
+        return self._time_on_shared_cores(selfplay_s + draws / BATCH_MIN * scale_cost_to_board_size(game, STEP))
 
     def owed_learning_time(self, game: str, now: float) -> TimeEstimate:
-        """Estimate for how long a game that takes turns on the cores must learn before its next gauntlet."""
-        owed = compute_learning_owed(self.state, self.settings, game, now)
-        core_s = owed.core_s + owed.games * scale_cost_to_board_size(game, NET_GAME)
-        return self._time_on_shared_cores(game, core_s) if core_s else NOW
+        """Estimate for how long a game must learn until its matches have taken only their share of the time."""
+        core_s = learning_owed_s(self.state, self.settings, game, now)
+        return self._time_on_shared_cores(core_s) if core_s else NOW
 
     def compile_time_left(self, share: float) -> TimeEstimate:
         """Estimate the time to compile the remaining kernels, given the share that is ready."""
         return self._with_uncertainty((1 - share) * COMPILE_S, by_net=False)
 
-    def _time_on_shared_cores(self, game: str, core_s: float, *, by_net: bool = True) -> TimeEstimate:
+    def _time_on_shared_cores(self, core_s: float, *, by_net: bool = True) -> TimeEstimate:
         """Estimate how long a game takes to get this many core-seconds while the other games have their turns."""
         cores = sum(member.cores for member in self.state.members.values() if not member.draining)
-        weights = compute_game_weights(self.state, self.settings)
-        slowdown = max(1.0, sum(weights.values()) / weights.get(game, 1.0))
+        slowdown = max(1, len(self.settings.active_games))
         return self._with_uncertainty(core_s * slowdown / max(1, cores), by_net=by_net)
+
+    def _net_game_s(self, game: str) -> float:
+        sims = current_plan(self.state, self.settings, game).sims.value
+        return scale_cost_to_board_size(game, NET_GAME) * max(1.0, sims / YOUNG.sims)
 
     def _training_s(self, game: str, job: Job | None) -> float:
         if job is not None and isinstance(job.task, TrainingTask):
@@ -150,14 +152,8 @@ class FallbackDurationModel:
         return float(steps * scale_cost_to_board_size(game, STEP) / max(1, cores) ** THREADS_POWER)
 
     def _next_run_steps(self, game: str) -> int:
-        training = self.settings.training
-        has_net = self.state.learner(game).player is not None
-        steps = training.steps if has_net else training.bootstrap_steps
-        if steps == "auto" and training.sample_threshold is not None:
-            return round(PASSES * training.sample_threshold / BATCH_MIN)
-        if steps == "auto" or not steps:
-            return USUAL_STEPS
-        return steps
+        plan = plan_due_run(count_samples(self.state, game), self.settings)
+        return plan.steps.value * plan.batch.value // BATCH_MIN or USUAL_STEPS
 
     def _with_uncertainty(self, seconds: float, *, by_net: bool = True) -> TimeEstimate:
         """Turn a modelled duration into a range. `by_net` means that the work uses a net, so a GPU may speed it up."""

@@ -5,7 +5,6 @@ from dataclasses import replace
 from managers.cluster.learning_duties import DUTY_OF_JOB
 from managers.deciders.audit.valid_ratings import with_valid_ratings
 from managers.deciders.learning.limits import CANDIDATES_STUCK
-from managers.deciders.learning.measured_gains import has_levelled_off
 from managers.rental.cluster_view import GameProgress
 from managers.rental.ledger import RentalEndCause
 from managers.rental.view_builder import measure_progress
@@ -153,7 +152,6 @@ def _find_trend(inputs: SummaryInputs, game: GameStatus, progress: GameProgress)
         or game.stuck >= CANDIDATES_STUCK
         or own_conditions(inputs.status, ConditionType.NO_IMPROVEMENT)
         or _has_renter_given_up(inputs, progress)
-        or has_levelled_off(learner)
     )
     if has_plateau_signs or progress.gained_at <= inputs.budget_set_at:
         return LearningTrend.UNCLEAR

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from managers.deciders.learning.growth import can_serve
-from managers.deciders.learning.pacing import LearningLoopTuner
+from managers.deciders.learning.recipe import current_plan
 from managers.deciders.scheduling.training_limits import gpu_trainers
 from managers.rental.ledger import RentalEndCause
 from managers.report.diagnostics.advice import JOBS, MACHINES, build_advice
@@ -199,7 +199,4 @@ def _describe_levelled_off(inputs: SummaryInputs, games: Sequence[str], stage: R
 
 def _is_training_the_bottleneck(inputs: SummaryInputs, games: Sequence[GameSummary]) -> bool:
     """Whether the loop has slowed selfplay down in every game, because training could not keep up."""
-    tuner = LearningLoopTuner(inputs.settings)
-    is_tuned = inputs.settings.selfplay.sims == "auto"
-    state = inputs.state
-    return is_tuned and all(tuner.choose_sims(state, game.game) > tuner.min_sims(state, game.game) for game in games)
+    return all(current_plan(inputs.state, inputs.settings, game.game).has_surplus for game in games)

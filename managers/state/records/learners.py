@@ -261,16 +261,17 @@ class Learner(StateRecord):
 
     @property
     def untrained_data(self) -> SelfplayCount:
-        """The games and samples that have arrived since the latest completed run was queued, and are not lost.
+        """The games and samples that have arrived since the latest completed run was queued, and are still usable.
 
         If that run saw more than today's total, it counted data that `total_data` leaves out. Then all data is new.
         """
         total = self.total_data
         games = total.games - self.trained_games
         rows = total.rows - self.trained_rows
-        games = total.games if games < 0 else games
-        rows = total.rows if rows < 0 else rows
-        return SelfplayCount(games=max(0, games - self.lost_games), rows=max(0, rows - self.lost_rows))
+        games = max(0, (total.games if games < 0 else games) - self.lost_games)
+        rows = max(0, (total.rows if rows < 0 else rows) - self.lost_rows)
+        recent_rows = min(rows, max(0, total.rows - self.outdated_rows))  # the games among them are an estimate
+        return SelfplayCount(games=games * recent_rows // rows if rows else games, rows=recent_rows)
 
     def net_version(self, sha256: str) -> int | None:
         """The version number by which people know a net; None if the state does not have it."""

@@ -20,9 +20,10 @@ from managers.state.records.base import (
     Text,
 )
 from managers.state.records.ladder_ratings import RatingOutcome, RatingTask
-from managers.state.schema import field_added_in_schema
+from managers.state.schema import RECIPE_SCHEMA, field_added_in_schema
 from ringrift_core.config.field_types import NetSize, NetVersion
 from ringrift_core.config.hyperparameters import Hyperparameters
+from ringrift_core.players.names import NET_SIMS
 
 ATTEMPTS_MAX = 3  # default for gauntlets
 NET_FREE_EVALUATORS = ("heuristic", "random")  # players that need no net
@@ -78,6 +79,7 @@ class GauntletOptions(StateRecord):
     attempts_max: Annotated[int, Field(ge=1, le=100)] = ATTEMPTS_MAX
     asked: bool = False  # requested by a person: not cancelled for a newer candidate, never makes its net current
     dry_run: bool = field_added_in_schema(2, default=False)  # the net gets no verdict, and so no promotion
+    sims: Annotated[int, Field(ge=1, le=100_000)] = field_added_in_schema(RECIPE_SCHEMA, NET_SIMS)  # of all nets
 
 
 class TrainingTaskBase(StateRecord):
@@ -107,9 +109,10 @@ class TrainingTask(Hyperparameters, TrainingTaskBase):
     gate: GauntletOptions | None = None
     # The size of a larger net that competes with `size` in this run. Only leaders up to 0.4.0 set it.
     rival_size: Name | None = field_added_in_schema(2, None)
-    sized_for: Literal["gpu", "cpu"] | None = field_added_in_schema(2, None)  # None: same steps on any device
+    sized_for: Literal["gpu", "cpu"] | None = field_added_in_schema(2, None)  # the device that it needs; None: any
     # The version of a new net, or the version to which an older parent is converted.
     net_version: NetVersion = field_added_in_schema(2, 1)
+    window: Count = field_added_in_schema(RECIPE_SCHEMA, 0)  # newest samples to draw from; 0: the node derives it
 
     @property
     def recent_window(self) -> bool:

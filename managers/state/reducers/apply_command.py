@@ -384,19 +384,15 @@ def find_heuristic_baselines(
     state: ClusterState, game: str, candidate: str, evidence: str | None
 ) -> tuple[learners.ChampionGauntletBaseline, ...]:
     """A net's results against the heuristic in the gauntlet that promotes it; canary games are compared with them."""
+    job = state.jobs.find_finished_gauntlet(candidate, evidence)
+    if job is None or job.game != game or not isinstance(job.outcome, tasks.GauntletOutcome):
+        return ()
     players = ConfigKey.parse(game).players
-    for job in reversed(state.jobs.finished.values()):
-        if (
-            isinstance(job.task, tasks.GauntletTask)
-            and isinstance(job.outcome, tasks.GauntletOutcome)
-            and (job.game, job.task.candidate, job.outcome.result) == (game, candidate, evidence)
-        ):
-            return tuple(
-                learners.ChampionGauntletBaseline(opponent=matchup.sha256, blocks=matchup.blocks)
-                for matchup in job.outcome.rows
-                if matchup.opponent == "heuristic" and any(matchup.blocks) and len(matchup.blocks) == players + 1
-            )
-    return ()
+    return tuple(
+        learners.ChampionGauntletBaseline(opponent=matchup.sha256, blocks=matchup.blocks)
+        for matchup in job.outcome.rows
+        if matchup.opponent == "heuristic" and any(matchup.blocks) and len(matchup.blocks) == players + 1
+    )
 
 
 def _roll_back(change: WorkingState, payload: commands.RollBack) -> None:
@@ -570,6 +566,7 @@ _REDUCERS: Mapping[type, Callable[[WorkingState, Any], None]] = {
     commands.ConfirmRentals: _wrap_plain_reducer(membership.demote_unlisted_rentals),
     commands.SetWithdrawal: _wrap_plain_reducer(membership.set_withdrawal),
     commands.SetRentalPauses: _wrap_plain_reducer(membership.set_rental_pauses),
+    commands.RequestFinalTests: _wrap_plain_reducer(membership.request_final_tests),
     commands.AddViewToken: _wrap_plain_reducer(membership.add_view_token),
     commands.SetAdminToken: _wrap_plain_reducer(membership.set_admin_token),
     commands.RevokeAdminToken: _wrap_plain_reducer(membership.revoke_admin_token),

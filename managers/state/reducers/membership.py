@@ -7,6 +7,7 @@ from managers.state.commands import (
     AddViewToken,
     ConfirmRentals,
     Invite,
+    RequestFinalTests,
     RevokeAdminToken,
     SetAdminToken,
     SetRentalPauses,
@@ -100,6 +101,11 @@ def set_withdrawal(state: ClusterState, payload: SetWithdrawal, _now: float) -> 
 def set_rental_pauses(state: ClusterState, payload: SetRentalPauses, _now: float) -> ClusterState:
     """Replace the games that rented machines do not play."""
     return state.model_copy(update={"rental_paused_games": payload.games})
+
+
+def request_final_tests(state: ClusterState, _payload: RequestFinalTests, now: float) -> ClusterState:
+    """Make a test due for the nets that have been trained so far."""
+    return state.model_copy(update={"final_tests_at": now})
 
 
 def set_admin_token(state: ClusterState, payload: SetAdminToken, _now: float) -> ClusterState:

@@ -5,7 +5,7 @@ from functools import partial
 
 from aiohttp import web
 
-from managers.deciders.learning.training_coordinator import gauntlet_options
+from managers.deciders.learning.feedback_loop_controller import gauntlet_options
 from managers.rental.spending_history import read_spending
 from managers.report.learning.curve_export import encode_csv, encode_tensorboard, tensorboard_filename
 from managers.report.learning.live_curves import build_live_curves

@@ -8,8 +8,10 @@ from collections.abc import Container, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
+from managers.deciders.learning.game_samples import GameSamples, count_bundled_samples, count_samples
 from managers.deciders.settings_changes import find_values_newer_than_schema, settings_patch_for_restart
 from managers.machine.node_folder import NodeFolder
+from managers.report.learning.plan_text import describe_plan
 from managers.state.cluster_state import ClusterState
 from managers.state.records.adopted_nets import BundledNet
 from managers.state.records.learners import Learner
@@ -18,7 +20,7 @@ from p2p.cli.target_node import NodeTarget, call_node, parse_response
 from p2p.node.settings_sync import find_previous_values, load_last_start_settings
 from ringrift_core.config import settings_patch
 from ringrift_core.config.loading import DEFAULT, PROFILES, LoadedSettings
-from ringrift_core.config.setting_scopes import apply_cluster_values
+from ringrift_core.config.setting_scopes import apply_cluster_values, validate_cluster_values
 from ringrift_core.config.settings_patch import Values
 from ringrift_core.errors import StorageError
 
@@ -31,6 +33,7 @@ class PredictedGames:
 
     active: tuple[str, ...]
     from_scratch: tuple[str, ...] = ()  # those that have no net, and do not start from the bundled one
+    first_plan: tuple[str, ...] = ()  # the plan of the first active game, as lines
 
 
 # ---- no node is running ----
@@ -78,7 +81,8 @@ def predict_games_at_start(loaded: LoadedSettings, state: ClusterState, folder: 
             previous = find_previous_values(last_start, state, node, values, is_founder=not folder.group.exists())
         values = {**state.settings.values, **settings_patch_for_restart(state, node, previous, values).values}
     games_with_net = {game for game, learner in state.learners.items() if learner.current}
-    return _predict_games(values, games_with_net)
+    games = _predict_games(values, games_with_net)
+    return _add_first_plan(games, values, count_samples(state, games.active[0])) if games.active else games
 
 
 def _has_own_net(learner: Learner) -> bool:
@@ -116,7 +120,14 @@ def apply_budget_profile(target: NodeTarget, change: ConfigChangeRequest | None)
 
 def predict_games_at_node(values: Mapping[str, object], status: Mapping[str, Any]) -> PredictedGames:
     """Predict the games of a running cluster that will have these settings, by dotted key."""
-    return _predict_games(values, {row["game"] for row in status["games"] if row.get("current")})
+    rows = {row["game"]: row for row in status["games"] if row.get("current")}
+    games = _predict_games(values, rows)
+    if not games.active:
+        return games
+    if games.active[0] in rows:
+        return replace(games, first_plan=tuple(rows[games.active[0]].get("plan", ())))
+    start_values = {"selfplay.bootstrap": values.get("selfplay.bootstrap", "heuristic")}
+    return _add_first_plan(games, start_values, GameSamples(games.active[0]))
 
 
 def _reports_own_net(game: Mapping[str, Any]) -> bool:
@@ -144,6 +155,13 @@ def _list_missing_profile_values(loaded: LoadedSettings) -> Values:
 def _read_profile() -> Values:
     values, _ = settings_patch.read_cluster_file(PROFILES / f"{BUDGET_PROFILE}.yaml")
     return settings_patch.validate_patch({}, settings_patch.SettingsPatch(values)).values
+
+
+def _add_first_plan(games: PredictedGames, values: Mapping[str, Any], samples: GameSamples) -> PredictedGames:
+    settings = validate_cluster_values(values)
+    if samples.size is None and settings.selfplay.bootstrap == "expert":
+        samples = count_bundled_samples(samples.game)
+    return replace(games, first_plan=describe_plan(samples, settings))
 
 
 def _predict_games(values: Mapping[str, Any], games_with_net: Container[str]) -> PredictedGames:

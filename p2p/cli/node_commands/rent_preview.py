@@ -81,6 +81,7 @@ def print_preview(preview: RentPreview, *, dry_run: bool, as_json: bool) -> None
 
     findings = {"games": games.active, "games_from_scratch": games.from_scratch, "blockers": tuple(blockers)}
     findings["other_machines"] = tuple(other_machines)
+    findings["learning_plan"] = games.first_plan if dry_run else ()
     forecast = forecast.model_copy(update=findings)
     if dry_run and as_json:
         typer.echo(forecast.model_dump_json())

@@ -45,6 +45,7 @@ def status(
     as_json: RawJsonOption = False,
     period: PeriodOption = "budget",
     only_summary: SummaryOption = False,
+    only_plans: Annotated[bool, typer.Option("--plan", help="Show how each game learns next, and why.")] = False,
 ) -> None:
     """Show what got stronger, what it cost and what to do next, followed by problems, champions and jobs."""
     node = resolve_node_target(url, data_dir)
@@ -52,11 +53,15 @@ def status(
     path = summary_path if only_summary else "/status"
 
     def render(content: bytes) -> "RenderableType":
+        from managers.report.status_records import NodeStatus
         from managers.report.summary.records import ClusterSummary
+        from p2p.cli.views.status import render_plans
         from p2p.cli.views.summary import render_summary
 
         if only_summary:
             return render_summary(parse_response(ClusterSummary, content))
+        if only_plans:
+            return render_plans(parse_response(NodeStatus, content))
         return render_node_status(content, _fetch_summary(node, summary_path))
 
     if watch:

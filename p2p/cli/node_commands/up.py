@@ -5,6 +5,7 @@ import sys
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -194,9 +195,12 @@ def build_cluster_spec(
     folder = plans[0].folder.parent
     tls = plans[0].tls
     needs_kernels = settings.node.runs_jobs and can_cache() and not is_compiled(KernelSet.ALL)
+    arguments = {plan.name: build_node_arguments(plan, shared) for plan in plans}
+    if minutes is not None:  # one node has the newest nets tested in time
+        arguments[plans[0].name] += ["--stopped-at", f"{datetime.now(UTC).timestamp() + 60 * minutes:.0f}"]
     return LocalClusterSpec(
         plans=plans,
-        arguments={plan.name: build_node_arguments(plan, shared) for plan in plans},
+        arguments=arguments,
         environment=node_environment(copy_environment()),
         games=settings.games,
         names_games="games" in settings.model_fields_set,

@@ -7,7 +7,7 @@ from urllib.parse import parse_qs, urlsplit
 import typer
 from pydantic import BaseModel
 
-from managers.deciders.learning.training_coordinator import gauntlet_options
+from managers.deciders.learning.feedback_loop_controller import gauntlet_options
 from managers.machine.node_folder import NodeFolder
 from managers.rental.cost_report import build_stored_cost_report
 from managers.rental.ledger import Ledger

@@ -96,6 +96,9 @@ def format_forecast(forecast: "CostForecast") -> list[str]:
     if forecast.games_from_scratch:
         scratch = f"training starts from scratch for {', '.join(forecast.games_from_scratch)}"
         notes.insert(0, f"note:      {scratch}; to continue from the bundled nets, set selfplay.bootstrap to expert")
+    if forecast.learning_plan:
+        plan_lines = [f"           {one_line(line)}" for line in forecast.learning_plan]
+        notes = [f"plan:      for {forecast.games[0]}", *plan_lines, *notes]
     if forecast.games:
         notes.insert(0, f"games:     {', '.join(forecast.games)}")
     if not forecast.machines:

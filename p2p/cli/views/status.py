@@ -52,6 +52,12 @@ def render_status(status: NodeStatus) -> RenderableType:
     return Group(render_header(status), *render_advice(status), render_status_body(status))
 
 
+def render_plans(status: NodeStatus) -> RenderableType:
+    """Render the plan of each game that is being trained."""
+    plans = [Group(Text(game.game, "bold"), render_section("", list(game.plan))) for game in status.games if game.plan]
+    return Group(*plans) if plans else Text("The node reports no plan: it trains no game, or its release is too old.")
+
+
 def render_status_body(status: NodeStatus) -> RenderableType:
     """Render the champions, what is expected and what waits, the jobs and the latest outcomes."""
     parts: list[RenderableType] = [game_configs_table(status)]

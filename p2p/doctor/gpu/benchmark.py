@@ -15,7 +15,7 @@ from pathlib import Path
 
 import psutil
 
-from managers.deciders.learning.pacing import SIMS_MIN
+from managers.deciders.learning.recipe import YOUNG
 from managers.jobs.gpu.allocator import WHOLE_GPU_PREFIX, cuda_device_id, cuda_visible_devices
 from managers.jobs.local.launcher import JOB_COMMAND, LocalLauncher
 from managers.jobs.node_context import JobNodeContext
@@ -290,7 +290,7 @@ class GpuBenchmark:
         return SelfplayTask(
             game=self._plan.game,
             model=sha256,
-            sims=SIMS_MIN if selfplay.sims == "auto" else selfplay.sims,
+            sims=YOUNG.sims if selfplay.sims == "auto" else selfplay.sims,
             cheap_sims=selfplay.cheap_sims,
             full_share=selfplay.full_share,
             opening_max=selfplay.opening_max,

@@ -9,6 +9,7 @@ import asyncio
 import logging
 import shutil
 from collections.abc import Collection, Iterable, Mapping
+from types import MappingProxyType
 
 from managers.audit.shard_acceptance import replay_window_start
 from managers.files.file_ref import FileRef
@@ -17,7 +18,7 @@ from managers.runtime.condition import ConditionType
 from managers.runtime.duties import DutySpec
 from managers.runtime.every import periodic_service
 from p2p.exchange.context import FileExchangeContext
-from ringrift_core.training.replay_window.window_size import replay_window_size
+from ringrift_core.training.replay_window.window_size import reachable_samples
 
 POLL_S = 60.0
 POLL_TIMEOUT_S = 600.0
@@ -63,10 +64,10 @@ class ShardRetention:
         elsewhere = {sha256 for sha256, holdings in listed.items() if not self._node.state.is_guest(holdings[0][0])}
         chosen = list[FileRef]()
         bytes_to_free = shortage + FREED_GB * GB
-        samples_made = {
-            game: self._node.state.learner(game).total_data.rows for game in {shard.game for shard in local_refs}
-        }
-        for ref in find_expired_shards(local_refs, elsewhere, samples_made):
+        learners = [self._node.state.learner(game) for game in {shard.game for shard in local_refs}]
+        samples_made = {learner.game: learner.total_data.rows for learner in learners}
+        new_samples = {learner.game: learner.untrained_data.rows for learner in learners}
+        for ref in find_expired_shards(local_refs, elsewhere, samples_made, new_samples):
             if bytes_to_free <= 0:
                 break
             chosen.append(ref)
@@ -116,13 +117,19 @@ def disk_shortage_bytes(node: LocalNode) -> int:
 
 
 def find_expired_shards(
-    mine: Iterable[FileRef], elsewhere: Collection[str], samples_made: Mapping[str, int]
+    mine: Iterable[FileRef],
+    elsewhere: Collection[str],
+    samples_made: Mapping[str, int],
+    new_samples: Mapping[str, int] = MappingProxyType({}),
 ) -> list[FileRef]:
     """Return the shards that are older than any training's window, in the order in which to delete them.
 
-    `elsewhere` has the digests that other nodes hold. `samples_made` has the cluster's total for each configuration.
+    `elsewhere` has the digests that other nodes hold. `samples_made` has the cluster's total for each configuration,
+    and `new_samples` those that no run has read yet.
     """
-    samples_to_keep = {game: WINDOWS * replay_window_size(samples) for game, samples in samples_made.items()}
+    samples_to_keep = {
+        game: WINDOWS * reachable_samples(total, new_samples.get(game, 0)) for game, total in samples_made.items()
+    }
     newest_first = sorted(mine, key=lambda shard: shard.newest_first_key)
     expired_refs = list[FileRef]()
     merged = {stem for ref in newest_first for stem in ref.parts}

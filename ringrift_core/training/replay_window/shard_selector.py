@@ -63,6 +63,10 @@ class SamplingSettings(Protocol):
     def recent_window(self) -> bool:
         """Whether the run draws only from the newest samples. Repeated runs on fixed games would overfit those."""
 
+    @property
+    def window(self) -> int:
+        """The number of newest samples from which the run draws, or 0 to derive it from the other settings."""
+
 
 Shard = TypeVar("Shard", bound=SelectableShard)
 
@@ -75,11 +79,12 @@ class ShardSelector:
     samples_drawn: int = 0  # steps times batch size; with 0 the run reads the whole window
     seed: int = 0
     recent_window: bool = False
+    window: int = 0
 
     @staticmethod
     def from_run(run: SamplingSettings) -> "ShardSelector":
         """The selector of a run."""
-        return ShardSelector(run.rows_made, run.steps * run.batch, run.seed, run.recent_window)
+        return ShardSelector(run.rows_made, run.steps * run.batch, run.seed, run.recent_window, run.window)
 
     @cached_property
     def samples_to_read(self) -> int:
@@ -91,10 +96,11 @@ class ShardSelector:
     @cached_property
     def window_samples(self) -> int:
         """The size of the window. It assumes at least WINDOW_MIN samples, to include those not yet counted."""
-        full_size = replay_window_size(max(self.rows_made, WINDOW_MIN))
+        if self.window:
+            return self.window
         if self.recent_window and self.samples_drawn:
-            return min(full_size, recent_window_size(self.rows_made, self.samples_drawn))
-        return full_size
+            return recent_window_size(self.rows_made, self.samples_drawn)
+        return replay_window_size(max(self.rows_made, WINDOW_MIN))
 
     @cached_property
     def _seed_hash(self) -> int:

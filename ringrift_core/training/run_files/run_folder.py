@@ -26,7 +26,7 @@ WINDOW_BYTES_MAX = 1 << 28
 METRICS_BYTES_MAX = 1 << 28
 CHANGEABLE_FIELDS = frozenset({  # fields of a spec that may change when a run is resumed, perhaps on another machine
     "data", "out", "parent", "registry", "rival", "max_age_hours", "save_every", "device", "precision", "threads",
-    "rounds", "helps", "group", "recent_window",
+    "rounds", "helps", "group", "recent_window", "window",
 })  # fmt: skip
 
 

@@ -207,7 +207,7 @@ def test_a_shard_that_retention_has_deleted_is_not_fetched_again(tmp_path: Path,
         assert world["n2"].shards() == {recent, newest}
 
     monkeypatch.setattr(shard_retention, "disk_shortage_bytes", lambda _node: 1)
-    monkeypatch.setattr(shard_retention, "replay_window_size", lambda _samples: 1)
+    monkeypatch.setattr(shard_retention, "reachable_samples", lambda _total, _new: 1)
     run(tmp_path, test, ("n1", "n2"))
 
 

@@ -5,8 +5,8 @@ import shutil
 import pytest
 
 from managers.deciders.decision import PAUSE_S
-from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from managers.jobs.lost_games import GamesLostError
 from managers.state.commands import Fail
 from managers.state.ports import LaunchError

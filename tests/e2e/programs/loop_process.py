@@ -16,8 +16,9 @@ from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from managers.deciders.learning import feedback_loop_controller, training_coordinator
-from managers.deciders.learning.training_coordinator import gauntlet_options
+from managers.deciders.learning import feedback_loop_controller
+from managers.deciders.learning.feedback_loop_controller import gauntlet_options
+from managers.deciders.scheduling import training_coordinator
 from managers.jobs.local.launcher import LocalLauncher
 from managers.log.durable_log import DurableLog
 from managers.pipeline import Pipeline
@@ -67,9 +68,9 @@ def tiny(folder: Path, overrides: Mapping[str, Plain] | None = None) -> Settings
     return load_settings(profile="local", overrides=asked, environment={}).settings
 
 
-def short_gate(settings: Settings) -> GauntletOptions:
+def short_gate(settings: Settings, *sims: int) -> GauntletOptions:
     """The gate, but for its 64 games of qualification."""
-    return gauntlet_options(settings).model_copy(update={"qualify_games": 2})
+    return gauntlet_options(settings, *sims).model_copy(update={"qualify_games": 2})
 
 
 def say(fact: Fact) -> None:

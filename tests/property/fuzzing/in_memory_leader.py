@@ -19,11 +19,11 @@ from managers.deciders.learning.feedback_loop_controller import FeedbackLoopCont
 from managers.deciders.learning.promotion_controller import PromotionController
 from managers.deciders.learning.rollback_manager import RollbackManager
 from managers.deciders.learning.shadow_tournament import ShadowTournament
-from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.gauntlet_splitter import GauntletSplitter
 from managers.deciders.scheduling.job_dispatcher import Dispatcher
 from managers.deciders.scheduling.queue_populator import QueuePopulator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler, curriculum_weights
+from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from managers.deciders.voter_policy import VoterPolicy, describe_voter_shortage
 from managers.events.event_router import EventRouter
 from managers.events.publishers import NodeEventPublisher

@@ -419,7 +419,7 @@ class PlainCluster(PlainExperiments):
 
     def judge(self, body: asked.QueueGauntlet) -> str:
         form = plain(body.form)
-        assert {*form, "dry_run"} == set(GauntletOptions.model_fields)
+        assert {*form, "dry_run", "sims"} == set(GauntletOptions.model_fields)
         return self.next_gauntlet(self.learners[body.game], body.candidate, form)
 
     def count_data(self, body: asked.ReportSelfplayCount) -> None:

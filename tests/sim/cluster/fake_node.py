@@ -74,6 +74,7 @@ class JobAttempt:
     games_per_s: float = 0.0
     rows_per_game: float = 0.0
     gpu_s_per_game: float = 0.0
+    positions_per_game: float = 0.0
     slots: float = 0.0
     yielded_s: float = 0.0  # in which other jobs had its GPU
 
@@ -100,6 +101,8 @@ class FakeNode:
     disk: dict[str, SelfplayOutput] = field(default_factory=lambda: defaultdict(SelfplayOutput))  # by configuration
     written: list[Shard] = field(default_factory=list)
     selfplay_gpu_s: float = 0.0  # for which its selfplay has kept a GPU busy
+    selfplay_positions: float = 0.0  # that its selfplay has evaluated
+    training_gpu_s: float = 0.0  # for which its finished runs have kept a GPU busy
     owed_s: float = 0.0  # core-seconds that audits take from its selfplay
     played_s: dict[str, float] = field(default_factory=dict)  # core-seconds of selfplay, by configuration
     canary_s: dict[str, float] = field(default_factory=dict)  # seconds of shadow tournaments, by configuration
@@ -294,9 +297,10 @@ class FakeNode:
             yield from self.sharing.play_match(attempt, task.games * len(task.opponents), work)
             return
         if task.champion is not None:
-            yield from self.sharing.play_match(attempt, task.form.qualify_games, work)
+            yield from self.sharing.play_match(attempt, task.form.qualify_games, work, task.form.sims)
             self._qualified(attempt)
-        yield from self.sharing.play_match(attempt, sum(matchup.games for matchup in attempt.outcome.rows), work)
+        games = sum(matchup.games for matchup in attempt.outcome.rows)
+        yield from self.sharing.play_match(attempt, games, work, task.form.sims)
 
     def _advance(self, attempt: JobAttempt, phases: Iterator[float]) -> None:
         if (seconds := next(phases, None)) is None:
@@ -429,6 +433,7 @@ class FakeNode:
         attempt.rows_per_game = self.machines.rows_per_game(task)
         attempt.slots = cores * self.machines.games_in_play(sims, work) if uses_gpu(task) else 0.0
         attempt.gpu_s_per_game = self.machines.gpu_s_per_game(sims, work) if uses_gpu(task) else 0.0
+        attempt.positions_per_game = work.positions_per_game(sims)
         self.disk[task.game].sims = sims
 
     def catch_up(self) -> None:
@@ -452,6 +457,7 @@ class FakeNode:
                 self.owed_s -= audit_s
                 work = (core_s - audit_s) / job.cores * attempt.games_per_s
                 self.selfplay_gpu_s += work * attempt.gpu_s_per_game
+                self.selfplay_positions += work * attempt.positions_per_game
                 total = sums.setdefault(job.task.game, [0.0, 0.0, 0.0, 0.0])
                 total[0] += work
                 total[1] += (core_s - audit_s) / self.cores

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from math import inf
 
 from managers.cluster import gpu_efficiency
+from managers.cluster.backlogs import list_collecting_games
 from managers.rental.cluster_view import ClusterView
 from managers.rental.cost_report import is_all_destroyed
 from managers.rental.ledger import Ledger, machine_node_name
@@ -20,7 +21,7 @@ from managers.rental.proof.records import ProofStep, StepResult, passed
 from managers.rental.provider import MachineLaunchSpec
 from managers.rental.traffic_costs import GB, INSTALL_GB, READING_S, TrafficReading
 from managers.rental.view_builder import RenterObservations, build_cluster_view
-from managers.state.commands import CommandPayload, Drain, Invite, RemoveMember, SetRentalPauses
+from managers.state.commands import CommandPayload, Drain, Invite, RemoveMember, RequestFinalTests, SetRentalPauses
 from managers.state.records.members import NodeTrustOrigin
 from p2p.exchange.retention.net_retention import ENDED_RUNS_BYTES
 from p2p.rental import orphan_shutdown
@@ -123,6 +124,9 @@ class SimulatedFleet:
     async def pause_games(self, games: tuple[str, ...]) -> None:
         await self._write(SetRentalPauses(games=games))
 
+    async def request_final_tests(self) -> None:
+        await self._write(RequestFinalTests())
+
     async def remove_node(self, node: str) -> None:
         await self._write(RemoveMember(node=node))
 
@@ -217,7 +221,8 @@ class SimulatedFleet:
         sim = self.sim
         reports = {node.name: node.report() for node in self.nodes.values() if node.up}
         with sim.load.measure("GPU_EFFICIENCY", gpu_efficiency.POLL_S):
-            self.estimator.record(sim.t, sim.state, reports, sim.control.silent, sim.verification.withdrawn)
+            collecting = list_collecting_games(sim.state, sim.settings)
+            self.estimator.record(sim.t, sim.state, reports, sim.control.silent, sim.verification.withdrawn, collecting)
 
     # -- processes that rent
 

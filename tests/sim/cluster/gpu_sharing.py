@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from ringrift_core.jobs.runtime.gpu_priority import REST_RATIO
 from ringrift_core.jobs.runtime.selfplay_quota import SPEED_TARGET
+from ringrift_core.players.names import NET_SIMS
 from tests.sim.cluster.machine_speeds import Workload
 
 if TYPE_CHECKING:
@@ -56,11 +57,11 @@ class GpuSharing:
         self._shares.pop(attempt, None)
         self._matches.pop(attempt, None)
 
-    def play_match(self, attempt: "JobAttempt", games: int, work: Workload) -> Iterator[float]:
+    def play_match(self, attempt: "JobAttempt", games: int, work: Workload, sims: int = NET_SIMS) -> Iterator[float]:
         """Yields the seconds that pass."""
         self._node.catch_up()
         self._matches[attempt] = self._node.machines.match_share(work)
-        gpu_s = self._node.machines.match_s(games, work)
+        gpu_s = self._node.machines.match_s(games, work, sims)
         slice_s = SLICE_S * self._node.sim.plan.coarseness
         while gpu_s > 0:
             share = self._matches[attempt]

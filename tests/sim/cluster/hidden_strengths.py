@@ -95,7 +95,7 @@ class HiddenStrengths:
         rows = self._rows(task)
         result = GauntletResult(
             config_key=task.game,
-            candidate=net_agent(task.candidate),
+            candidate=net_agent(task.candidate, task.form.sims),
             candidate_number=task.candidate_number,
             search=SearchParameters(considered=16, visit_weight=50.0, value_weight=0.1),
             book=OpeningBookRef(name="book", sha256="0" * 64),
@@ -166,7 +166,7 @@ class HiddenStrengths:
         played = least
         while played < most and test.outcome(_counts(wins[:played], players)) is SprtOutcome.UNDECIDED:
             played = min(played + CHUNK_GAMES // players, most)
-        agent = _simple(role) if role in BUILT_IN_PLAYERS else net_agent(opponent)
+        agent = _simple(role) if role in BUILT_IN_PLAYERS else net_agent(opponent, task.form.sims)
         return build_matchup_result(rule, agent, test, _counts(wins[:played], players), f"{number:016x}")
 
     def _ratings(self, *names: str) -> tuple[AgentRating, ...]:
@@ -177,8 +177,8 @@ def _counts(wins: list[int], players: int) -> tuple[int, ...]:
     return tuple(int(count) for count in np.bincount(wins, minlength=players + 1))
 
 
-def net_agent(sha256: str) -> MatchAgent:
-    return MatchAgent(name="net", sha256=sha256, sims=NET_SIMS, version=1)
+def net_agent(sha256: str, sims: int = NET_SIMS) -> MatchAgent:
+    return MatchAgent(name="net", sha256=sha256, sims=sims, version=1)
 
 
 def _simple(role: OpponentRole) -> MatchAgent:

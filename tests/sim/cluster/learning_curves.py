@@ -10,7 +10,6 @@ from math import ceil, log2, sqrt
 
 import numpy as np
 
-from managers.deciders.scheduling.job_resources import LARGE_BOARDS
 from managers.state.records.ladder_ratings import RatingOutcome, RatingTask
 from managers.state.records.tasks import GauntletOutcome, GauntletTask, TrainingTask
 from ringrift_core.evaluation.confidence_intervals import clopper_pearson
@@ -18,6 +17,7 @@ from ringrift_core.evaluation.elo_conversion import elo_to_win_rate, win_rate_af
 from ringrift_core.evaluation.matches.significance import count_games, count_wins
 from ringrift_core.evaluation.ratings.champion_rating import RatingPlan, rate_champion
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloEstimate, StrangerResult
+from ringrift_core.game.board_types import LARGE_BOARDS
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net_cost import WEIGHT_BYTES, count_parameters
 from ringrift_core.players.ladder import EXPERT_ELOS, ladder_rungs

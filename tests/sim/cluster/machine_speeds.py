@@ -12,7 +12,6 @@ from managers.jobs.gpu.memory_ledger import FULL_PERCENT, SELFPLAY_MIN
 from managers.state.records.tasks import SelfplayTask, Task, TrainingTask
 from ringrift_core.jobs.spec import resolve_playout_cap
 from ringrift_core.nn.net_cost import inference_multiplications
-from ringrift_core.players.names import NET_SIMS
 from ringrift_core.selfplay.concurrency import GAME_S, GAMES_MIN
 from tests.fake_gpu import cost_model
 from tests.sim.cluster.hidden_strengths import HiddenStrengths
@@ -21,7 +20,8 @@ from tests.sim.cluster.learning_curves import CURVES, CurveStrengths, LearningCu
 POSITIONS_PER_SIM = 756 / 16 / 60  # the share of simulations that evaluate a position, measured on hex8_2p
 DECISIONS = {"hex8": 60, "square8": 36, "square19": 234, "hexagonal": 381}  # measured with `expert` and two players
 LENGTH_BY_PLAYERS = {2: 1.0, 3: 1.25, 4: 1.5}  # measured for four players on the small boards
-SEARCH_COSTS = {1: 1.0, 2: 69 / 8}  # CPU time per position by search version, relative to `cost_model.SEARCH_S`
+# CPU time per position of search 2, relative to search 1, with the bundled nets (benchmarks/beside_net.py).
+SEARCH_2_COSTS = {"hex8": 2.3, "square8": 3.3, "hexagonal": 1.7, "square19": 2.0}
 MATCH_SEARCH = 2
 FULL_BATCH = 1024
 CPU_POSITIONS_PER_S, CPU_SAMPLES_PER_S = 4_400, 2_500  # with the smallest net
@@ -44,7 +44,7 @@ class Workload(NamedTuple):
     @property
     def search_s(self) -> float:
         """The time that a core spends on the search for each evaluated position."""
-        return SEARCH_COSTS[self.search] * cost_model.SEARCH_S[self.board]
+        return (SEARCH_2_COSTS[self.board] if self.search == 2 else 1) * cost_model.SEARCH_S[self.board]
 
     def positions_per_game(self, sims: float) -> float:
         return decisions_per_game(self.game) * POSITIONS_PER_SIM * max(1.0, sims)
@@ -144,9 +144,9 @@ class GpuMachines(CpuMachines):
     def step_s(self, work: Workload, samples: float) -> float:
         return max(cost_model.step_s(self.model, work.board, work.size, samples), samples * SAMPLE_CPU_S)
 
-    def match_s(self, games: int, work: Workload) -> float:
+    def match_s(self, games: int, work: Workload, sims: int) -> float:
         """The GPU time of a match between two nets."""
-        return games * self.gpu_s_per_game(NET_SIMS, work)
+        return games * self.gpu_s_per_game(sims, work)
 
     def match_share(self, work: Workload) -> float:
         """The share of a GPU that a match gets. It alternates between its core and a GPU that selfplay also uses."""

@@ -193,6 +193,7 @@ class ShardPlacement:
                     self._delete(node, replica.shard)
             elif node.up and node.missing_bytes > 0:
                 rows = {game: sim.state.learner(game).total_data.rows for game in self.by_game}
-                for shard in find_expired_shards(held, (), rows):
+                new = {game: sim.state.learner(game).untrained_data.rows for game in self.by_game}
+                for shard in find_expired_shards(held, (), rows, new):
                     if node.missing_bytes > 0:
                         self._delete(node, shard)

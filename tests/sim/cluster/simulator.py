@@ -27,12 +27,12 @@ from managers.deciders.learning.rating_scheduler import RatingScheduler
 from managers.deciders.learning.rollback_manager import RollbackManager
 from managers.deciders.learning.shadow_tournament import ShadowTournament
 from managers.deciders.learning.starting_net import build_bundled_promotion
-from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.free_capacity import ReportedCapacity
 from managers.deciders.scheduling.job_dispatcher import Dispatcher
 from managers.deciders.scheduling.job_reaper import expire_silent_leases
 from managers.deciders.scheduling.queue_populator import QueuePopulator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.training_groups import decide_helper_jobs
 from managers.pipeline import PASS_S, ROLLBACK_S
 from managers.runtime.condition import Condition
@@ -443,8 +443,8 @@ class SimLeader:
         # Within a round, cancelled jobs are replaced and queued ones are assigned.
         if plan.round_s and any(body.kind != "assign" for body in decision.commands):
             self._look_by("DISPATCHER", life, 2 * FOLLOW_UP_S)
-            if name == "QUEUE_POPULATOR" and any(body.kind == "cancel" for body in decision.commands):
-                self._look_by(name, life, FOLLOW_UP_S)
+            if any(body.kind == "cancel" for body in decision.commands):
+                self._look_by("QUEUE_POPULATOR", life, FOLLOW_UP_S)
 
     def _dispatch_jobs(self, state: ClusterState, now: float) -> Decision:
         return self._dispatcher.decide(state, now, self.silent, self._machines)

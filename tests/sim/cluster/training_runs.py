@@ -51,6 +51,7 @@ def train(node: "FakeNode", attempt: "JobAttempt") -> Iterator[float]:
     claim_gpus(node, attempt, task)
     if alone_s := _steps_s(node, task, attempt.run.size):
         yield from _make_steps(node, attempt, SoloTrainingTime(size=attempt.run.size, alone_s=alone_s))
+    node.training_gpu_s += alone_s * gpus_used_for_batch(node, task.batch)
     sim.nets.copy_run(node, attempt.run.folder_bytes // RUN_FILES, sim.t - began_t)
 
 

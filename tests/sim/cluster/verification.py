@@ -13,7 +13,6 @@ from managers.state.records.learners import Learner, NetRecord
 from managers.state.records.tasks import GauntletOutcome, GauntletTask
 from ringrift_core.audit import gauntlet
 from ringrift_core.audit.cheat_detection import AuditCounts, CheatingTest
-from ringrift_core.players.names import NET_SIMS
 from tests.sim.cluster.machine_speeds import Workload, relative_game_cost
 from tests.sim.cluster.shards import Shard
 
@@ -23,6 +22,7 @@ if TYPE_CHECKING:
 
 # Measured on hex8_2p at 16 simulations: games per CPU second, if all are replayed and a sixteenth is searched again
 VERIFIED_PER_S = {"nano": 206, "micro": 70, "small": 13.5, "base": 4.4, "large": 1.7, "huge": 0.9}
+VERIFIED_PER_S["2x32"] = VERIFIED_PER_S["nano"]  # not measured, and no slower
 SEARCHED_ONE_IN, MEASURED_SIMS = 16, 16
 # Measured on 768 samples: how often the recorded targets, values and moves were (nearer, farther) than a second search
 MEASURED_ROWS, ROWS_PER_GAME = 768, 6
@@ -84,7 +84,7 @@ class Verification:
             return
         task, outcome = self._gauntlets.pop(next(iter(self._gauntlets)))
         games = sum(max(gauntlet.GAMES_MIN, gauntlet.AUDITED_SHARE * row.games) for row in outcome.rows)
-        search_s = games * self._cpu_s_per_game(task.game, task.candidate, NET_SIMS) / AUDITED_SHARE
+        search_s = games * self._cpu_s_per_game(task.game, task.candidate, task.form.sims) / AUDITED_SHARE
         cpu_s = EVIDENCE_START_S + min(search_s, verification_time_limit_s(len(sim.settings.games)))
 
         def finish() -> None:

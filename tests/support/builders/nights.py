@@ -35,7 +35,7 @@ MORNING = 1_766_217_600.0
 NIGHT_S = 9 * HOUR_S
 GAMES = tuple(f"{board}_{players}p" for board in BOARD_TYPES for players in (2, 3, 4))
 RATING_GAMES = 200
-RUN_SAMPLES = 4_000_000
+RUN_SAMPLES = 1_000_000
 
 
 @cache

@@ -81,7 +81,3 @@ def test_auto_survives_every_way_of_copying_settings():
     ):
         assert (copied.steps, copied.steps + 0) == ("auto", 300)
         assert hash(copied) == hash(training)
-
-
-def test_the_production_profile_trains_after_1500_games():
-    assert load_settings(profile="production", environment={}).settings.training.trigger_threshold_games == 1500

@@ -314,8 +314,7 @@ def test_overrides_are_settings(path, message):
 def test_a_setting_is_explained_with_its_source(said, tmp_path: Path):
     loaded = said("training:\n  batch_size: 512\n")
     assert loaded.explain("training.batch_size") == (
-        f"training.batch_size: 512 ({tmp_path}/loop.yaml:2; default auto): "
-        "samples per step; auto: 256, and up to 8,192 in long runs or on many GPUs"
+        f"training.batch_size: 512 ({tmp_path}/loop.yaml:2; default auto): samples per step; auto: the plan chooses it"
     )
     assert loaded.explain("seed") == "seed: 1 (default): base seed from which every job's seed is derived"
     assert len(loaded.explain("scheduler").splitlines()) == 6

@@ -34,10 +34,10 @@ def played(task: GauntletTask, blocks: tuple[int, ...] = STRONG) -> GauntletResu
         (OpponentRole.HEURISTIC, load_agent("heuristic", KEY).identity),
     ]
     if task.champion:
-        met.append((OpponentRole.CHAMPION, net_agent(task.champion)))
+        met.append((OpponentRole.CHAMPION, net_agent(task.champion, task.form.sims)))
     else:
-        met.append((OpponentRole.NO_NET, net_agent(UNIFORM_DIGEST)))
-    met += [(OpponentRole.ANCHOR, net_agent(anchor)) for anchor in task.anchors]
+        met.append((OpponentRole.NO_NET, net_agent(UNIFORM_DIGEST, task.form.sims)))
+    met += [(OpponentRole.ANCHOR, net_agent(anchor, task.form.sims)) for anchor in task.anchors]
     rules = matchup_rules(KEY.players, GateThresholds(task.form.random, task.form.heuristic, task.form.champion))
     rows = []
     for number, (role, agent) in enumerate(met):
@@ -47,7 +47,7 @@ def played(task: GauntletTask, blocks: tuple[int, ...] = STRONG) -> GauntletResu
             break
     return GauntletResult(
         config_key=GAME,
-        candidate=net_agent(task.candidate),
+        candidate=net_agent(task.candidate, task.form.sims),
         candidate_number=task.candidate_number,
         search=SearchParameters(considered=16, visit_weight=50.0, value_weight=0.1),
         book=OpeningBookRef(name="book", sha256="0" * 64),

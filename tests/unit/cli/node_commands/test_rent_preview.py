@@ -215,3 +215,7 @@ def test_a_new_budget_chooses_machines_only_where_the_node_has_a_key(rent, runni
 def test_the_preview_prints_the_spending_rule_with_its_amounts(rent):
     assert "Then 5.00 dollars per hour" in " ".join(rent("--budget 50 --dry-run").stdout.split())
     assert "spending:" not in rent("--budget 50 --dry-run", {"rental.follow_gains": False}).stdout
+
+
+def test_a_dry_run_prints_the_plan_for_the_bundled_net(rent):
+    assert "simulations: 64 (a trained net" in " ".join(rent("--budget 50 --dry-run").stdout.split())

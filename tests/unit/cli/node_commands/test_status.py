@@ -6,6 +6,7 @@ from p2p.cli.console import watch_status
 from p2p.cli.node_commands.status import NO_SUMMARY
 from p2p.cli.target_node import NodeTarget
 from p2p.transport.client.errors import NodeRefusal
+from tests.support.builders.nights import good_night
 from tests.support.builders.statuses import PLAIN
 from tests.unit.cli.harness import URL
 
@@ -25,6 +26,14 @@ def test_a_missing_summary_is_an_error_only_if_the_period_is_invalid(cli, node, 
     result = cli("status", code)
     assert result.stderr == stderr
     assert (NO_SUMMARY in result.stdout) is (code == 0)
+
+
+def test_the_plan_is_shown_with_its_reasons(cli, node):
+    status = good_night().inputs().status
+    node.responses = {"GET /status": status}
+    assert "search: version 2 (a trained net" in cli("status --plan").stdout
+    node.responses = {"GET /status": status.model_copy(update={"games": ()})}
+    assert "reports no plan" in cli("status --plan").stdout
 
 
 def test_the_local_folder_never_stands_in_for_a_remote_node(cli):

@@ -1,7 +1,15 @@
 """Games and samples leave their queues oldest first, as delivered or overdue."""
 
-from managers.cluster.backlogs import FIRST_GAME_S, TRAINED_S, SampleUsageCounts, UncountedGames, UntrainedSamples
+from managers.cluster.backlogs import (
+    FIRST_GAME_S,
+    TRAINED_S,
+    SampleUsageCounts,
+    UncountedGames,
+    UntrainedSamples,
+    list_collecting_games,
+)
 from tests.support.builders.cluster_state import GAME, A, StateBuilder, training, training_outcome
+from tests.support.builders.settings import build_settings
 
 
 def test_counted_games_bring_the_gpu_time_of_their_batches_oldest_first():
@@ -41,3 +49,14 @@ def test_each_sample_is_reported_once_as_overdue_trained_or_skipped():
     cluster.complete(cluster.enqueue(short_run), training_outcome(A))
     assert backlog.update(TRAINED_S + 2, cluster.state, GAME) == SampleUsageCounts(trained=200, skipped=600)
     assert backlog.update(9 * TRAINED_S, cluster.state, GAME) == SampleUsageCounts()
+
+
+def test_samples_are_not_overdue_while_they_are_too_few_for_a_run():
+    cluster = StateBuilder()
+    cluster.join()
+    backlog = UntrainedSamples(cluster.learner())
+    cluster.count_games(10, rows=224)
+    assert list_collecting_games(cluster.state, build_settings()) == [GAME]
+    for at in (0, 2 * TRAINED_S):
+        assert backlog.update(at, cluster.state, GAME, is_due=False) == SampleUsageCounts()
+    assert backlog.update(3 * TRAINED_S + 1, cluster.state, GAME) == SampleUsageCounts(overdue=224)

@@ -4,18 +4,20 @@ from dataclasses import replace
 
 import pytest
 
-from managers.deciders.learning.pacing import TrainingAndSelfplayRates
 from managers.experiments import planner
 from managers.experiments.planner import TrialCostModel, plan_experiment
 from managers.experiments.schemas import ExperimentRequest
 from managers.state.cluster_state import ClusterState
+from managers.state.records.jobs import SoloTrainingTime
 from ringrift_core.errors import InvalidArgumentError, RingriftError
+from ringrift_core.nn.net_cost import inference_multiplications
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, StateBuilder, training
 from tests.support.builders.settings import build_settings
+from tests.unit.managers.deciders.snapshots import make_ended_job, make_state
 from tests.unit.managers.experiments.test_experiments import Lab
 
 MATCH = {"players": ("v1", "heuristic")}
-CPU = TrialCostModel(OTHER_GAME, on_gpu=False, speed=None, loop_size="nano")
+CPU = TrialCostModel(OTHER_GAME, on_gpu=False)
 GPU = replace(CPU, on_gpu=True)
 RUN = training().model_copy(update={"steps": 100, "batch": 400})
 
@@ -35,12 +37,18 @@ def test_the_base_fills_all_other_seats_against_each_variant():
     assert CPU.game_block_s([10, 1, 2], players=3) == planner.DECISIONS[0] * (21 + 22)
 
 
-def test_a_measured_speed_counts_without_helpers_and_only_on_the_same_device():
-    speed = TrainingAndSelfplayRates(4000, 256, 1, 0, 1, 0, 0, speedup=2)
-    measured = replace(CPU, speed=speed)
+@pytest.mark.parametrize(("alone_s", "on_gpu", "samples_per_s"), [(0, False, 400), (200, False, 200), (0, True, None)])
+def test_a_speed_is_measured_without_helpers_and_only_on_the_same_device(alone_s, on_gpu, samples_per_s):
+    pace = SoloTrainingTime(size="nano", alone_s=alone_s) if alone_s else None
+    state = make_state(make_ended_job(RUN, took_s=110, pace=pace))
+    speed = planner._measure_training_speed(state, GAME, on_gpu=on_gpu)
+    assert speed == (samples_per_s and pytest.approx(samples_per_s * inference_multiplications(GAME, "nano")))
+
+
+def test_a_run_takes_as_long_as_the_measured_or_assumed_speed_says():
+    measured = replace(CPU, measured_train_per_s=2000 * inference_multiplications(OTHER_GAME, "nano"))
     assert measured.training_s(RUN, "nano") == pytest.approx(planner.CPU_START_S + 20)
-    assert measured.training_s(RUN, "micro") > measured.training_s(RUN, "nano")
-    assert replace(GPU, speed=speed).training_s(RUN, "nano") == planner.GPU_START_S + 2
+    assert GPU.training_s(RUN, "nano") == planner.GPU_START_S + 2
     assert CPU.training_s(RUN, "micro") > CPU.training_s(RUN, "nano")
 
 

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.deciders.learning.training_coordinator import TrainingCoordinator
+from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from managers.jobs import distillation
 from managers.jobs.distillation import DAY_S, RETRY_S, DistillationService
 from managers.machine.gpu_probe import Gpu

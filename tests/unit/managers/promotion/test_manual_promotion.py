@@ -11,6 +11,7 @@ import pytest
 
 from managers.deciders.learning.promotion_controller import FETCH_S, PromotionController
 from managers.deciders.learning.rating_scheduler import RatingScheduler
+from managers.deciders.learning.starting_net import build_bundled_promotion
 from managers.log.local_consensus import LocalConsensus
 from managers.promotion.manual_promotion import REQUESTS_MAX, ManualPromotion
 from managers.promotion.records import PromotionRequest, PromotionResult, PromotionTicket, TicketStatus
@@ -521,16 +522,18 @@ def test_a_promotion_is_done_when_its_file_is_installed_or_does_not_come_in_time
     assert "not installed yet" in late.result.remark
 
 
-@pytest.mark.parametrize(("parent", "games_max"), [(A, 256), (C, None)])
-def test_of_submitted_nets_only_adapted_champions_get_a_shorter_gauntlet_on_scarce_cores(parent, games_max):
+@pytest.mark.parametrize(("parent", "sims"), [(A, 16), (C, 64)])
+def test_of_submitted_nets_only_adapted_champions_are_tested_with_the_plans_short_search(parent, sims):
     cluster = StateBuilder("a")
     cluster.join(cores=1)
     cluster.force_promote(A)
     key = ConfigKey.parse("hexagonal_2p")
+    cluster.do(AddNet(game=str(key), sha256="d" * 64, size_bytes=1, version=1, parent=None))
+    cluster.do(build_bundled_promotion(cluster.learner(str(key)), "d" * 64))
     desk = Desk(build_settings(GAME, str(key)), cluster)
     net = asyncio.run(desk.intake.register(B, key)).model_copy(update={"parent": parent})
     command = desk.promotion._build_command(PromotionRequest.from_key(key, B), net)
-    assert command.form.games_max == games_max
+    assert command.form.sims == sims
 
 
 def start_desk(cluster, **promotion):

@@ -19,7 +19,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.model_files import file_sha256
-from tests.support.builders.cluster_state import GATE, START, A, StateBuilder
+from tests.support.builders.cluster_state import GATE, START, A, StateBuilder, selfplay, selfplay_outcome
 from tests.support.builders.settings import build_settings
 from tests.support.system.threadless_loop import threadless
 from tests.unit.managers.deciders.learning.test_related_nets import add_rated_champion, crowned, with_outpaced_game
@@ -99,16 +99,16 @@ def test_later_attempts_respect_the_promotion_settings(tmp_path, monkeypatch, pr
     assert len(requests) == attempts
 
 
-@pytest.mark.parametrize(("cores", "attempts"), [(1, 0), (2, 1)])
-def test_later_attempts_respect_the_time_share_of_gauntlets(tmp_path, monkeypatch, cores, attempts):
+@pytest.mark.parametrize(("learned_h", "attempts"), [(1, 0), (4, 1)])
+def test_later_attempts_respect_the_time_share_of_gauntlets(tmp_path, monkeypatch, learned_h, attempts):
     monkeypatch.setattr(NetImporter, "adapt_to_game", AsyncMock(return_value=SimpleNamespace(sha256="a" * 64)))
     cluster = with_outpaced_game()
-    cluster.join(cores=cores, session=2)
     cluster.train_net("b" * 64, "hexagonal_2p")
     submitted = QueueGauntlet(
         game="hexagonal_2p", candidate="b" * 64, seed=1, form=GATE.model_copy(update={"asked": True})
     )
     cluster.finish_gauntlet(cluster.do(submitted).job, "failed", took_s=2400)
+    cluster.complete(cluster.enqueue(selfplay("hexagonal_2p")), selfplay_outcome(), 3600 * learned_h)
     assert len(looked(cluster, NodeFolder(tmp_path), HEX, "hexagonal_2p")) == attempts
 
 
@@ -126,8 +126,8 @@ def test_an_attempt_follows_the_gauntlet_and_promotion_of_the_games_own_net(
     assert len(looked(cluster, NodeFolder(tmp_path), HEX, "hexagonal_2p")) == attempts
 
 
-@pytest.mark.parametrize(("game", "attempts"), [("hexagonal_2p", 1), ("hexagonal_3p", 0)])
-def test_a_champion_of_as_many_players_does_not_wait_for_the_first_gauntlet(tmp_path, monkeypatch, game, attempts):
+@pytest.mark.parametrize("game", ["hexagonal_2p", "hexagonal_3p"])
+def test_a_related_champion_does_not_wait_for_the_first_gauntlet(tmp_path, monkeypatch, game):
     monkeypatch.setattr(NetImporter, "adapt_to_game", AsyncMock(return_value=SimpleNamespace(sha256="a" * 64)))
     cluster = StateBuilder("a")
     add_rated_champion(cluster, HEX, 2000)
@@ -135,7 +135,7 @@ def test_a_champion_of_as_many_players_does_not_wait_for_the_first_gauntlet(tmp_
     cluster.join(cores=1, session=2)
     cluster.do(AddNet(game=game, sha256="b" * 64, size_bytes=1, version=1, parent=None))
     cluster.do(build_bundled_promotion(cluster.state.learner(game), "b" * 64))
-    assert len(looked(cluster, NodeFolder(tmp_path), HEX, game)) == attempts
+    assert len(looked(cluster, NodeFolder(tmp_path), HEX, game)) == 1
 
 
 class FakeNets:

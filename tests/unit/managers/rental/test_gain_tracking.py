@@ -7,7 +7,7 @@ import pytest
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.rental.auto_scaling import AutoScaler, count_useful_machines
 from managers.rental.cluster_view import ClusterView, GameProgress
-from managers.rental.gain_tracking import count_allowed_machines, follow_gains
+from managers.rental.gain_tracking import count_allowed_machines, follow_gains, needs_final_tests
 from managers.rental.ledger import RentalEndCause, RentalPhase
 from managers.rental.limits import SURPLUS_S, release_over_limits, release_unneeded
 from managers.rental.offer_ranking import MatchedOffer
@@ -242,3 +242,19 @@ def test_gains_are_not_tracked_without_machines_or_a_budget():
     ledger = build_ledger(plan=plan_with(budget_dollars=50))
     assert (follow_gains(ledger, view, NOW), count_allowed_machines(ledger, view)) == (ledger, 2)
     assert count_allowed_machines(build_ledger(plan=plan_with(budget_dollars=0)), view) is None
+
+
+@pytest.mark.parametrize(("hours", "dollars", "is_needed"), [(2.6, 45, False), (2.7, 0, True), (1, 46, True)])
+def test_final_tests_are_needed_shortly_before_the_money_or_the_wait_for_a_gain_ends(hours, dollars, is_needed):
+    rental = TrackedRental()
+    rental.gain(GAMES[0])
+    rental.poll(hours * HOUR, dollars, final_tests_at=0.0)
+    assert needs_final_tests(rental.ledger, rental.view, rental.now) == is_needed
+
+
+@pytest.mark.parametrize(("age_s", "is_needed"), [(None, False), (1199, False), (1200, True)])
+def test_final_tests_are_requested_at_most_every_20_minutes_and_only_in_schema_4(age_s, is_needed):
+    rental = TrackedRental()
+    rental.poll(dollars=46)
+    view = replace(rental.view, final_tests_at=None if age_s is None else rental.now - age_s)
+    assert needs_final_tests(rental.ledger, view, rental.now) == is_needed

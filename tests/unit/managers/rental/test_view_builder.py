@@ -4,11 +4,12 @@ import pytest
 
 from managers.cluster.hardware_reports import OWN_VERSIONS, GpuReport, NodeGpus
 from managers.cluster.heartbeat_table import NodeReport
+from managers.deciders.learning.recipe import YOUNG
 from managers.rental.auto_scaling import AutoScaler
 from managers.rental.view_builder import RenterObservations, build_cluster_view
 from managers.state.records.learners import SelfplayCount
 from ringrift_core.config.schema import Settings
-from tests.support.builders.cluster_state import GAME, START, A, B, C, selfplay, single_node
+from tests.support.builders.cluster_state import GAME, START, A, B, C, single_node
 from tests.support.builders.rented_fleet import MeteredFleet
 from tests.support.builders.settings import build_settings
 from tests.unit.managers.deciders.snapshots import (
@@ -75,10 +76,10 @@ def test_slow_training_still_allows_the_machines_with_which_all_games_train_at_o
     assert build_cluster_view(fleet.cluster.state, settings, observed).useful_machines == 24
 
 
-@pytest.mark.parametrize(("sims", "useful"), [(128, None), (256, 100)])
-def test_renting_stops_when_searches_are_very_deep(sims, useful):
+@pytest.mark.parametrize(("backlog_runs", "useful"), [(30, None), (34, 100)])
+def test_renting_stops_when_searches_are_very_deep(backlog_runs, useful):
     fleet = MeteredFleet().start_all()
-    fleet.cluster.enqueue(selfplay(model=A).model_copy(update={"sims": sims}))
+    fleet.cluster.count_games(1000 * backlog_runs, rows=backlog_runs * YOUNG.run_samples_min)
     assert view(fleet).useful_machines == useful
 
 

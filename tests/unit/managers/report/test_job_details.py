@@ -4,11 +4,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.free_capacity import ReportedCapacity
 from managers.deciders.scheduling.job_dispatcher import Dispatcher
 from managers.deciders.scheduling.job_resources import GB, NET_BYTES
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from managers.events.records import EventRow
 from managers.report.job_details import (
     DispatchContext,

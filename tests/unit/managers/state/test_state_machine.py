@@ -147,6 +147,7 @@ def _join_fully(cluster: StateBuilder) -> None:
     cluster.invite("guest.aaaaaaaa")
     cluster.do(asked.SetWithdrawal(node="guest.aaaaaaaa", withdrawal={"at": 5, "reason": "false games"}))
     cluster.do(asked.SetRentalPauses(games=(GAME,)))
+    cluster.do(asked.RequestFinalTests())
     cluster.do(asked.Drain(node="guest.00000001"))
     cluster.do(asked.AddViewToken(name="guest.00000002", digest="A" * 43, expires_at=2_000_000))
     cluster.do(asked.SetAdminToken(digest=digest(1), node="n1", session=3))
@@ -168,9 +169,10 @@ def _train_everything(cluster: StateBuilder, net: str) -> None:
         priority=9,
         attempts_max=4,
         asked=True,
+        sims=16,
     )
     task = TrainingTask(
-        sized_for="gpu", net_version=2,
+        sized_for="gpu", net_version=2, window=13,
         game=GAME, parent=digest(77), size="nano", seed=9, steps=10, rows_made=11, games_made=12, batch=64,
         learning_rate=1e-3, weight_decay=1e-5, ema=0.99, root_share=0.1, ownership_weight=0.2, score_weight=0.25,
         passes=3.5, max_age_hours=1.5, save_every=10, precision="fp32", gate=form, rival_size="micro",

@@ -21,7 +21,7 @@ from p2p.node.running import (
 )
 from p2p.node.shutdown_signals import ShutdownState
 from ringrift_core.errors import StorageError
-from tests.support.builders.cluster_state import GAME, KEY, OTHER_GAME, A, B, C, StateBuilder
+from tests.support.builders.cluster_state import GAME, KEY, OTHER_GAME, START, A, B, C, StateBuilder
 from tests.support.builders.settings import build_settings
 from tests.support.nodes.scripted_parts import call_later
 from tests.support.system.threadless_loop import loop_time, threadless
@@ -30,6 +30,7 @@ from tests.support.system.threadless_loop import loop_time, threadless
 class FakeLocalNode(StateBuilder):
     games = (GAME,)
     version = 0
+    name = "a"
 
     def __init__(self, folder):
         super().__init__()
@@ -41,6 +42,10 @@ class FakeLocalNode(StateBuilder):
 
     async def changed(self, _version, _timeout_s):
         await asyncio.sleep(1)
+
+    async def write(self, command):
+        self.advance(loop_time())
+        self.do(command)
 
     def install(self, net):
         self.installed[KEY] = SimpleNamespace(sha256=net)
@@ -83,6 +88,13 @@ def server(tmp_path):
 @pytest.mark.parametrize(("minutes", "left"), [(None, None), (5, 3.5), (1, 0)])
 def test_a_restart_gets_only_the_remaining_time(minutes, left):
     assert NodeRunOptions(minutes=minutes).after(90).minutes == left
+
+
+@threadless
+async def test_a_timed_run_requests_the_final_tests_when_a_tenth_is_left(server):
+    server.node.local.join("a")
+    await serve_until_stopped(server, NodeRunOptions(minutes=10), ShutdownState())
+    assert server.node.local.state.final_tests_at == pytest.approx(START + 540, abs=5)
 
 
 @threadless

@@ -69,6 +69,7 @@ class ScriptedCluster:
         self.has_role = True
         self.is_handover_done = True
         self.paused_games = ()
+        self.final_tests_at = None
         self.nodes = {
             rental.node_name: RentedNodeActivity(is_heard=True, is_busy=True) for rental in ledger.rentals.values()
         }
@@ -97,7 +98,7 @@ class ScriptedCluster:
         return self.has_role
 
     def view(self):
-        return ClusterView(self.nodes, "selfplay", paused_games=self.paused_games)
+        return ClusterView(self.nodes, "selfplay", paused_games=self.paused_games, final_tests_at=self.final_tests_at)
 
     async def create_join_token(self, for_s):
         self.invitations_s.append(for_s)
@@ -111,6 +112,9 @@ class ScriptedCluster:
 
     async def pause_games(self, games):
         self.paused_games = games
+
+    async def request_final_tests(self):
+        self.final_tests_at = self.now
 
     async def remove_node(self, node):
         self.removed.append(node)

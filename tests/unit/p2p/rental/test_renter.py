@@ -465,6 +465,17 @@ async def test_a_pause_that_the_ledger_lacks_is_lifted_if_the_schema_has_pauses(
     assert cluster.paused_games == after
 
 
+@pytest.mark.parametrize(("spent_dollars", "requested_at"), [(10, 0), (48, NOW)])
+@threadless
+async def test_the_final_tests_are_requested_when_little_money_is_left(spent_dollars, requested_at):
+    cluster = ScriptedCluster(
+        build_ledger(build_rental(), plan=plan_with(budget_dollars=50), past_dollars=spent_dollars)
+    )
+    cluster.final_tests_at = 0
+    await cluster.renter.manage_machines()
+    assert cluster.final_tests_at == requested_at
+
+
 @pytest.mark.parametrize(
     ("ledger", "listed_ago_s", "clean_s", "listings"),
     [

@@ -58,10 +58,15 @@ def test_a_run_reads_a_row_for_each_sample_and_some_at_least(samples, rows):
     assert ShardSelector(300_000_000, samples).samples_to_read == min(rows, replay_window_size(300_000_000))
 
 
-def choice_of(rows_made, steps):
+def choice_of(rows_made, steps, window=0):
     return ShardSelector.from_run(
-        SimpleNamespace(rows_made=rows_made, steps=steps, batch=250, seed=1, recent_window=True)
+        SimpleNamespace(rows_made=rows_made, steps=steps, batch=250, seed=1, recent_window=True, window=window)
     )
+
+
+def test_a_planned_window_replaces_the_derived_one():
+    shards = offered(300)
+    assert chosen(choice_of(300 * ROWS, 20_000, window=200 * ROWS), shards) == shards[::-1][:200]
 
 
 @pytest.mark.parametrize(("count", "steps", "newest"), [(3, 100, 3), (30, 100, 5), (60, 800, 20), (300, 300, 30)])
@@ -165,7 +170,7 @@ def test_a_folder_is_read_in_the_order_of_the_choice(tmp_path):
 
 def test_a_run_that_reads_part_of_its_window_takes_that_share_of_the_shards_first():
     selector = ShardSelector.from_run(
-        SimpleNamespace(rows_made=50_000_000, steps=4000, batch=256, seed=1, recent_window=False)
+        SimpleNamespace(rows_made=50_000_000, steps=4000, batch=256, seed=1, recent_window=False, window=0)
     )
     shards = offered(selector.window_samples // ROWS)
     selection = chosen(selector, shards)

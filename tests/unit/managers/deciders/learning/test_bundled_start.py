@@ -8,15 +8,14 @@ from managers.deciders.learning.measured_gains import find_gains
 from managers.deciders.learning.rating_scheduler import RatingScheduler
 from managers.deciders.learning.shadow_tournament import ShadowTournament
 from managers.deciders.learning.starting_net import build_bundled_promotion, needs_bundled_net
-from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from managers.events.transition_events import derive_events
 from managers.report.diagnostics.advice import build_advice
 from managers.state.records.jobs import JobStatus
 from ringrift_core.config.loading import load_settings
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult
 from ringrift_core.players.ladder import EXPERT_ELOS
-from ringrift_core.training.replay_window.shard_selector import ShardSelector
 from tests.support.builders.champion_ratings import build_status, bundled_result, rate_champion
 from tests.support.builders.cluster_state import (
     GAME,
@@ -129,28 +128,29 @@ def test_neither_the_run_nor_the_samples_of_a_replaced_champion_are_used():
     assert cluster.job(old_run).status is JobStatus.CANCELLED
 
     cluster.advance(3600)
-    cluster.count_games(10_000, rows=449_999)
+    cluster.count_games(13_900, rows=645_000)
     assert due_run(cluster) is None
-    cluster.count_games(10_001, rows=450_000)
+    cluster.count_games(14_000, rows=650_000)
     run = due_run(cluster)
-    assert run.parent == BUNDLED
-    assert run.learning_rate == pytest.approx(0.0002)
-    assert ShardSelector(run.rows_made, run.steps * run.batch, run.seed, recent_window=True).window_samples == 50_000
+    assert (run.parent, run.window) == (BUNDLED, 250_000)
 
 
-@pytest.mark.parametrize("games", [100, 2000])
-def test_the_first_run_waits_for_samples_and_draws_them_twice_at_a_low_rate(games):
+def test_the_first_run_waits_for_many_samples_and_draws_them_three_times():
     cluster = single_node()
     adopt_bundled_net(cluster)
-    cluster.count_games(games, rows=29_999)
+    cluster.count_games(4999, rows=249_950)
     assert due_run(cluster) is None
-    assert due_run(cluster, {"training.trigger_threshold_games": games})
-
-    cluster.count_games(games, rows=30_000)
-    assert due_run(cluster, {"training.trigger_threshold_games": games + 1}) is None
+    cluster.count_games(5000, rows=250_000)
     run = due_run(cluster)
-    assert (run.parent, run.size, run.steps, run.batch) == (BUNDLED, None, 234, 256)
-    assert run.learning_rate == pytest.approx(0.00012)
+    assert (run.parent, run.size, run.steps, run.batch, run.learning_rate) == (BUNDLED, None, 2930, 256, 0.001)
+
+
+def test_a_first_run_on_few_samples_has_a_low_rate():
+    cluster = single_node()
+    adopt_bundled_net(cluster)
+    cluster.count_games(600, rows=30_000)
+    assert due_run(cluster, {"training.trigger_threshold_games": 601}) is None
+    assert due_run(cluster, {"training.trigger_threshold_games": 600}).learning_rate == pytest.approx(0.00012)
 
 
 def test_only_a_start_from_scratch_mentions_the_profile():

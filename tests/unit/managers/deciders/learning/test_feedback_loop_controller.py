@@ -3,11 +3,19 @@
 import pytest
 
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController, newest_candidate
-from managers.deciders.learning.young_loop import FIRST_TEST_SAMPLES
-from managers.state.commands import AddNet, Cancel, Complete, Promote, QueueGauntlet, SuspendAutoRollbacks
+from managers.deciders.learning.recipe import TEST_DRAWS_MIN
+from managers.state.commands import (
+    AddNet,
+    Cancel,
+    Complete,
+    Promote,
+    QueueGauntlet,
+    RequestFinalTests,
+    SuspendAutoRollbacks,
+)
 from managers.state.records.learners import NetStatus
 from tests.support.builders.champion_ratings import queue_rating
-from tests.support.builders.cluster_state import GAME, START, A, B, C, StateBuilder, gauntlet_outcome
+from tests.support.builders.cluster_state import GAME, START, A, B, C, StateBuilder, gauntlet_outcome, selfplay
 from tests.support.builders.settings import build_settings
 from tests.unit.managers.deciders.snapshots import make_gauntlet, make_job, make_learner, make_net, make_state
 
@@ -84,27 +92,29 @@ def test_the_reason_for_another_gauntlet_is_told(cluster: StateBuilder):
 
 def test_gauntlets_take_their_share_of_the_time(cluster: StateBuilder):
     cluster.add_champion(A)
-    cluster.train_net(B)
+    cluster.train_net(B, samples=10**6)
     assert decide(cluster) == ["judge b"], "the last one took no time"
     cluster.apply_decision(FeedbackLoopController(build_settings()).decide(cluster.state, cluster.now))
     job = cluster.gauntlet()
     fence = cluster.start_job(job.id)
-    cluster.train_net(C)
+    cluster.train_net(C, samples=2 * 10**6)
     assert decide(cluster) == [], "the gauntlet of an earlier net goes on"
-    cluster.advance(100)
+    cluster.start_selfplay()
+    cluster.advance(150)
     cluster.do(Complete(job=job.id, fence=fence, outcome=gauntlet_outcome("failed")))
     decision = FeedbackLoopController(build_settings()).decide(cluster.state, cluster.now)
     assert [wait.message for wait in decision.waits] == [
-        "the next gauntlet starts in 300 s, because gauntlets and ratings may use only 25% of the time"
+        "the next gauntlet starts in 850 s, because gauntlets and ratings may use only 15% of the time"
     ]
-    cluster.advance(300)
+    cluster.advance(851)
     assert decide(cluster) == ["judge c"]
 
 
 def test_a_gauntlet_waits_for_a_running_rating_for_half_an_hour(cluster: StateBuilder):
     cluster.add_champion(A)
     cluster.start_job(queue_rating(cluster))
-    cluster.train_net(B)
+    cluster.train_net(B, samples=10**6)
+    cluster.start_job(cluster.enqueue(selfplay(), cores=8))
     cluster.advance(1799)
     assert decide(cluster) == []
     cluster.advance(1)
@@ -115,7 +125,8 @@ def test_until_there_is_a_champion_they_take_half_of_it(cluster: StateBuilder):
     cluster.add_candidate(A)
     job = cluster.gauntlet()
     fence = cluster.start_job(job.id)
-    cluster.train_net(B)
+    cluster.train_net(B, samples=10**6)
+    cluster.start_selfplay()
     cluster.advance(100)
     cluster.do(Complete(job=job.id, fence=fence, outcome=gauntlet_outcome("failed")))
     cluster.advance(99)
@@ -139,9 +150,25 @@ def test_one_that_passed_against_a_former_champion_is_judged_again(cluster: Stat
 
 
 def test_only_the_newest_candidate_is_judged_again(cluster: StateBuilder):
-    cluster.train_net(A, samples=FIRST_TEST_SAMPLES)
-    cluster.train_net(B, samples=FIRST_TEST_SAMPLES)
+    cluster.train_net(A, samples=TEST_DRAWS_MIN)
+    cluster.train_net(B, samples=TEST_DRAWS_MIN)
     assert decide(cluster) == ["judge b"]
+
+
+def test_a_net_that_has_learned_little_is_tested_only_once_before_the_end(cluster: StateBuilder):
+    cluster.train_net(A, samples=80_000)
+    controller = FeedbackLoopController(build_settings())
+    (wait,) = controller.decide(cluster.state, cluster.now).waits
+    assert "420,000 more samples" in wait.message
+
+    cluster.do(RequestFinalTests())
+    cluster.advance(1)
+    cluster.train_net(B, samples=90_000)
+    (gauntlet,) = cluster.apply_decision(controller.decide(cluster.state, cluster.now))
+    assert gauntlet.task.candidate == B
+    cluster.finish_gauntlet(gauntlet.id, "failed")
+    cluster.train_net(C, samples=100_000)
+    assert not controller.decide(cluster.state, cluster.now).commands
 
 
 def test_a_net_that_a_person_brought_is_not_judged(cluster: StateBuilder):
@@ -176,7 +203,7 @@ def test_a_gauntlet_that_runs_may_end_although_a_newer_candidate_is_there(cluste
 
 
 def test_another_gauntlet_has_another_seed(cluster: StateBuilder):
-    cluster.train_net(A, samples=FIRST_TEST_SAMPLES)
+    cluster.train_net(A, samples=TEST_DRAWS_MIN)
     seeds = set()
     for reason in ("x", "y"):
         decision = FeedbackLoopController(build_settings()).decide(cluster.state, cluster.now)

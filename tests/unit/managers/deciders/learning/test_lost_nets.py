@@ -1,8 +1,8 @@
 """A net that no node can send is not played with and not trained further."""
 
 from managers.deciders.learning.starting_net import last_available_net, lost_net_conditions, replace_lost_nets
-from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from tests.support.builders.cluster_state import GAME, A, B, C, StateBuilder
 from tests.support.builders.settings import build_settings
 from tests.unit.managers.deciders.snapshots import make_learner, make_net

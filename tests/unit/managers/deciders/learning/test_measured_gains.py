@@ -1,13 +1,11 @@
-"""Which promotions are gains, and when a size has levelled off or a game has stalled."""
+"""Which promotions are gains, and when a game has stalled."""
 
 import pytest
 
-from managers.deciders.learning.measured_gains import find_gains, find_stall_time, has_levelled_off
-from managers.state.records.learners import NetStatus
-from tests.support.builders.cluster_state import GAME, NETS, A, B
+from managers.deciders.learning.measured_gains import find_gains, find_stall_time
+from tests.support.builders.cluster_state import GAME
 from tests.support.builders.learning_history import LearningHistory
 from tests.support.builders.nights import HOUR_S, Night
-from tests.unit.managers.deciders.snapshots import make_learner, make_net
 
 
 @pytest.mark.parametrize(
@@ -61,25 +59,27 @@ def test_a_gain_that_strangers_contradict_does_not_count():
     assert find_gain_hours(night) == [1, 2]
 
 
-def test_a_size_levels_off_after_enough_tests_and_samples():
-    assert has_levelled_off(LearningHistory().fail(4).learner)
-    assert not has_levelled_off(LearningHistory().fail(3).learner)
-    assert not has_levelled_off(LearningHistory().fail(20, samples=1000).learner)
-    assert not has_levelled_off(LearningHistory().fail(7, share=0.53).learner)
-    assert not has_levelled_off(LearningHistory().fail(4).fail(1, size="micro").learner)
-    assert not has_levelled_off(LearningHistory().fail(4).promote(10).learner)
+def stalls(history, can_grow=True):
+    return find_stall_time(history.learner, can_grow=can_grow) is not None
 
 
-def test_a_game_stalls_only_after_a_larger_net_has_failed_too():
-    history = LearningHistory().fail(8)
-    assert find_stall_time(history.learner, can_grow=False)
-    assert not find_stall_time(history.learner, can_grow=True)
-    assert not find_stall_time(history.fail(3, size="micro").learner, can_grow=False)
-    assert find_stall_time(history.fail(1, size="micro").learner, can_grow=True)
+def test_a_game_stalls_after_enough_failed_tests_at_its_present_size():
+    assert stalls(LearningHistory().fail(4, samples=1000))
+    assert not stalls(LearningHistory().fail(3, samples=1000))
+    assert not stalls(LearningHistory().fail(7, samples=1000, share=0.53))
+    assert not stalls(LearningHistory().fail(4, samples=1000).fail(3, samples=1000, size="micro"))
+    assert not stalls(LearningHistory().fail(4, samples=1000).promote(10))
+
+
+def test_a_game_does_not_stall_if_its_net_will_soon_grow():
+    assert not stalls(LearningHistory().fail(4, samples=3_000_000))
+    assert stalls(LearningHistory().fail(4, samples=3_000_000), can_grow=False)
 
 
 def test_a_long_run_gets_more_patience():
-    assert not find_stall_time(LearningHistory().fail(20).promote(100).fail(8).learner, can_grow=False)
+    history = LearningHistory().fail(20, size="small").promote(100)
+    assert not stalls(history.fail(8, size="small"))
+    assert stalls(history.fail(4, size="small"))
 
 
 @pytest.mark.parametrize(("step_elo", "has_stalled"), [(0, True), (10, False)])
@@ -87,38 +87,4 @@ def test_promotions_without_rising_ratings_are_a_stall(step_elo, has_stalled):
     history = LearningHistory()
     for step in range(12):
         history.promote(step * step_elo)
-    assert bool(find_stall_time(history.learner, can_grow=False)) == has_stalled
-
-
-@pytest.mark.parametrize(
-    ("arch", "earlier_samples", "run_samples", "verdict", "expected"),
-    [
-        ("nano", 0, 2_000_000, NetStatus.NOT_PASSED, False),
-        ("2x32", 0, 2_000_000, NetStatus.NOT_PASSED, True),
-        ("nano", 0, 3_000_000, NetStatus.NOT_PASSED, True),
-        ("nano", 10**9, 3_000_000, NetStatus.NOT_PASSED, False),
-        ("nano", 0, 3_000_000, NetStatus.PASSED, False),
-    ],
-)
-def test_a_plateau_takes_more_samples_for_a_larger_net_or_after_longer_training(
-    arch, earlier_samples, run_samples, verdict, expected
-):
-    champion = make_net(B, parent=A, samples_total=earlier_samples)
-    tested = [
-        make_net(
-            net,
-            parent=B,
-            at=1,
-            arch=arch,
-            status=verdict,
-            gauntlet="e" * 16,
-            samples_total=earlier_samples + run_samples,
-        )
-        for net in NETS[2:]
-    ]
-    assert (
-        has_levelled_off(
-            make_learner(make_net(A), champion, *tested, champions=[B]).model_copy(update={"current": NETS[-1]})
-        )
-        == expected
-    )
+    assert stalls(history) == has_stalled

@@ -3,9 +3,8 @@
 import pytest
 
 from managers.deciders.decision import Decision
-from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
+from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController, gauntlet_options
 from managers.deciders.learning.promotion_controller import DAY_S, FETCH_S, PromotionBlocker, PromotionController
-from managers.deciders.learning.training_coordinator import gauntlet_options
 from managers.report.status_lists import render_wait_row
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Promote, QueueGauntlet, RollBack

@@ -7,7 +7,7 @@ from managers.deciders.learning import rating_scheduler
 from managers.deciders.learning.evaluation_budget import gauntlet_cooldown_s
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.learning.rating_scheduler import RatingScheduler, choose_links
-from managers.deciders.learning.signal_computer import UnifiedSignalComputer
+from managers.deciders.signal_computer import UnifiedSignalComputer
 from managers.jobs.outcome_parser import fit_to_schema
 from managers.state.commands import FinalizeUpgrade, QueueGauntlet
 from managers.state.records.learners import Learner, add_ladder_rating
@@ -161,7 +161,7 @@ def test_a_gauntlet_and_its_rating_take_their_share_of_the_time_together():
 def test_no_gauntlet_begins_during_a_rating():
     cluster = StateBuilder()
     cluster.force_promote(A)
-    cluster.train_net(B)
+    cluster.train_net(B, samples=10**6)
     feedback = FeedbackLoopController(build_settings())
     (job,) = queue(cluster)
     assert feedback.decide(cluster.state, cluster.now).commands
@@ -174,7 +174,7 @@ def test_ratings_of_untested_champions_keep_to_the_time_share():
     cluster.force_promote(A)
     rate(cluster, 1700, took_s=50)
     cluster.force_promote(B)
-    cluster.advance(149)
+    cluster.advance(283)  # 50 s are 15 % of 333 s
     assert queue(cluster) == []
     cluster.advance(1)
     assert len(queue(cluster)) == 1

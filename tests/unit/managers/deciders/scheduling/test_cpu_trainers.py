@@ -2,23 +2,17 @@
 
 import pytest
 
-from managers.deciders.learning.pacing import NET_S, YOUNG_NET_S, LearningLoopTuner
-from managers.deciders.learning.training_coordinator import TrainingCoordinator
-from managers.deciders.learning.young_loop import YOUNG_SAMPLES, choose_deeper_sims
-from managers.deciders.scheduling.cpu_trainers import count_idle_cores, find_dedicated_trainers, is_small_cpu_cluster
+from managers.deciders.scheduling.cpu_trainers import count_idle_cores, find_dedicated_trainers
 from managers.deciders.scheduling.gauntlet_splitter import GauntletSplitter
 from managers.deciders.scheduling.job_dispatcher import Dispatcher
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.training_limits import concurrent_runs_max
-from managers.jobs.spec_builder import YOUNG_SLOTS, concurrency_options
-from managers.runtime.live_settings import LiveSettings
 from managers.state.records.members import CLOCK_SESSION_MIN
 from managers.state.records.tasks import CanaryTask
-from ringrift_core.training.replay_window.window_size import RECENT_MIN
 from tests.support.builders.cluster_state import GAME, INVITED_PREFIX, OTHER_GAME, A, B, StateBuilder
 from tests.support.builders.settings import build_settings
 from tests.unit.managers.deciders.snapshots import (
-    IMPLAUSIBLE_BYTES,
     make_ended_job,
     make_gauntlet,
     make_job,
@@ -99,14 +93,10 @@ def test_runs_stay_on_a_busy_trainer_although_another_node_has_played_more_games
     assert cluster.job(run).node == expected
 
 
-@pytest.mark.parametrize(
-    ("samples", "time_share", "helpers"),
-    [(YOUNG_SAMPLES, 0.25, ["n2", "n3"]), (10**6, 0.25, []), (10**6, 1, ["n0", "n2", "n3"])],
-)
-def test_a_gauntlet_takes_neither_the_trainer_nor_a_young_loops_players_unless_runs_wait(samples, time_share, helpers):
+@pytest.mark.parametrize(("time_share", "helpers"), [(0.25, ["n2", "n3"]), (1, ["n0", "n2", "n3"])])
+def test_a_gauntlet_does_not_take_the_trainer_unless_runs_wait(time_share, helpers):
     settings = build_settings(GAME, evaluation={"time_share": time_share})
     cluster = trained_cluster([1] * 4)
-    cluster.count_games(30_000, samples)
     gauntlet = cluster.add_candidate(B)
     cluster.start_job(gauntlet, "n1")
     splitter = GauntletSplitter(settings, SelfplayScheduler(settings))
@@ -118,58 +108,6 @@ def test_a_gauntlet_takes_neither_the_trainer_nor_a_young_loops_players_unless_r
 def test_no_node_is_kept_for_a_run_that_waits_for_the_gauntlet():
     settings = build_settings(GAME, evaluation={"time_share": 1})
     assert not find_dedicated_trainers(trained_cluster([1] * 4).state, settings)
-
-
-@pytest.mark.parametrize(
-    ("cores", "gpus", "samples", "is_fast"),
-    [(16, 0, 10**6, True), (2, 0, 10**6, False), (16, 1, 10**6, False), (16, 0, YOUNG_SAMPLES, False)],
-)
-def test_a_young_loop_on_many_cores_makes_short_runs_in_quick_succession(cores, gpus, samples, is_fast):
-    cluster = trained_cluster([cores], gpus)
-    cluster.count_games(30_000, samples)
-    tuner = LearningLoopTuner(SETTINGS)
-    run = tuner.choose_run_size(cluster.state, GAME)
-    interval_s = tuner.next_run_at(cluster.state, GAME) - tuner.learning_speeds(cluster.state)[GAME].latest_at
-    assert interval_s == (YOUNG_NET_S if is_fast else NET_S)
-    assert (run.steps * run.batch <= RECENT_MIN + run.batch) == is_fast
-
-    job = cluster.enqueue(SelfplayScheduler(SETTINGS).build_task(cluster.state, GAME))
-    options = concurrency_options(LiveSettings(SETTINGS, cluster), cluster.state.jobs.active[job])
-    assert options == ({"slots_max": YOUNG_SLOTS} if is_fast else {})
-
-
-@pytest.mark.parametrize(
-    ("cores", "games", "selfplay", "search"),
-    [
-        (8, [GAME], {}, (16, None)),
-        (16, [GAME], {}, (32, 1.0)),
-        (64, [GAME], {}, (64, 1.0)),
-        (32, [GAME, OTHER_GAME], {}, (32, 1.0)),
-        (16, [GAME], {"sims": 48}, (48, None)),
-        (16, [GAME], {"full_share": 0.5}, (32, 0.5)),
-        (16, [GAME], {"cheap_sims": 4}, (32, None)),
-    ],
-)
-def test_a_young_loop_spends_surplus_cores_on_deeper_searches(cores, games, selfplay, search):
-    task = SelfplayScheduler(build_settings(*games, selfplay=selfplay)).build_task(trained_cluster([cores]).state, GAME)
-    assert (task.sims, task.full_share) == search
-
-
-def test_the_slow_games_of_a_large_board_are_not_slowed_further():
-    assert choose_deeper_sims(trained_cluster([16]).state, build_settings("square19_2p"), "square19_2p") is None
-
-
-@pytest.mark.parametrize(
-    ("second", "is_small"),
-    [
-        ({}, False),
-        ({"draining": True}, True),
-        ({"memory_bytes": IMPLAUSIBLE_BYTES}, True),
-        ({"cores": 1, "gpus": 1}, False),
-    ],
-)
-def test_a_cluster_is_small_without_a_gpu_and_with_few_working_cores(second, is_small):
-    assert is_small_cpu_cluster(make_state(make_member(cores=2), make_member("b", **second))) == is_small
 
 
 def test_a_new_run_can_have_the_cores_of_selfplay_but_not_those_of_a_match():

@@ -55,9 +55,9 @@ def test_a_slower_machine_joins_only_if_a_user_has_set_the_number(records, cores
     assert build_planner(*records, machines=3).ineligible_reasons(records[0], 4096, cores)["b"] == ""
 
 
-def test_the_limits_are_those_of_the_best_host():
+def test_the_limit_is_that_of_the_best_host():
     planner = build_planner(inside(gpus=4), inside("b", gpus=1))
-    assert (planner.machines_max(4096), planner.gpus_max(4096)) == (2, 4)
+    assert planner.machines_max(4096) == 2
 
 
 def test_the_group_of_a_host_depends_on_the_cores_of_each_run():

@@ -11,7 +11,6 @@ from managers.deciders.scheduling.gauntlet_parts import (
 from managers.deciders.scheduling.gauntlet_splitter import GauntletSplitter
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import (
-    AddNet,
     Cancel,
     Complete,
     Drain,
@@ -19,12 +18,11 @@ from managers.state.commands import (
     ExpireLeases,
     Fail,
     HaltAll,
-    QueueGauntlet,
     RequeueJob,
 )
 from managers.state.records.jobs import JobStatus
-from managers.state.records.tasks import GauntletOptions, GauntletPartTask
-from tests.support.builders.cluster_state import GAME, OTHER_GAME, START, A, B, StateBuilder, gauntlet_outcome, training
+from managers.state.records.tasks import GauntletPartTask
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, START, gauntlet_outcome, training
 from tests.support.builders.settings import build_settings
 from tests.unit.managers.deciders.snapshots import (
     RENTAL_1,
@@ -181,24 +179,6 @@ def test_a_report_says_which_chunks_come():
 )
 def test_a_report_that_cannot_be_understood_says_nothing(report):
     assert parse_pending_chunks(report) == ()
-
-
-@pytest.mark.parametrize(
-    ("cores", "asked", "parent", "is_split"),
-    [(1, False, None, False), (1, True, A, False), (1, True, None, True), (2, False, None, True), (2, True, A, True)],
-)
-def test_scarce_cores_play_parts_only_if_a_person_waits(cores, asked, parent, is_split):
-    cluster = StateBuilder("a")
-    cluster.join("a", cores)
-    cluster.join("b", cores)
-    cluster.force_promote(A, game="hexagonal_2p")  # a child of A is an adapted champion
-    cluster.do(AddNet(game=GAME, sha256=B, size_bytes=1, version=1, parent=parent))
-    gauntlet = cluster.do(QueueGauntlet(game=GAME, candidate=B, seed=1, form=GauntletOptions(asked=asked))).job
-    cluster.start_job(gauntlet, "a")
-
-    settings = build_settings(GAME, "hexagonal_2p", "hex8_3p")
-    splitter = GauntletSplitter(settings, SelfplayScheduler(settings))
-    assert bool(splitter.decide(cluster.state, cluster.now, {gauntlet: ahead(25)}, {}).commands) == is_split
 
 
 @pytest.mark.parametrize(

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 import pytest
 
+from managers.deciders.learning.recipe import BACKLOG_HIGH, YOUNG
 from managers.deciders.scheduling.job_resources import NET_BYTES
 from managers.deciders.scheduling.node_selector import NodeSelector
 from managers.deciders.scheduling.queue_populator import BOOTSTRAPPED, QueuePopulator
@@ -285,16 +286,16 @@ def populate(state, *games, **selfplay_settings):
         (make_job(make_play(), "a"), 64, "auto", True),
         (make_job(make_play(), "a"), 32, "auto", False),
         (make_job(make_play(), "a", ago_s=86_400), 32, "auto", True),
-        (make_job(make_play(), RENTAL_1), 32, "auto", True),
         (make_job(make_play(sims=32), RENTAL_1), 64, "auto", False),
+        (make_job(make_play(sims=64), "a", ago_s=2000), 32, "auto", False),
+        (make_job(make_play(sims=64), "a", ago_s=2400), 32, "auto", True),
         (make_job(make_play(games=5), "a"), 64, "auto", False),
         (make_job(make_play(), "a"), 64, 64, False),
     ],
 )
-def test_a_shallower_search_ends_early_only_if_its_games_would_be_wasted(old_job, sims, setting, ends):
-    state = make_state(
-        make_member(old_job.node, gpus=1), make_learner(make_net()), old_job, make_job(make_play(sims=sims))
-    )
+def test_another_search_ends_a_job_early_only_if_its_games_would_be_wasted(old_job, sims, setting, ends):
+    backlog = BACKLOG_HIGH * YOUNG.run_samples_min * sims // 32
+    state = make_state(make_member(old_job.node, gpus=1), make_learner(make_net(), rows=backlog), old_job)
     cancelled, _ = populate(state, sims=setting)
     assert cancelled == ({"j0": f"selfplay uses {sims} simulations now"} if ends else {})
 

@@ -3,7 +3,6 @@
 import pytest
 
 from managers.deciders.decider_set import DeciderSet
-from managers.deciders.learning.young_loop import YOUNG_SAMPLES
 from managers.deciders.scheduling.release_requirements import CANNOT_TEST_FIRST_CHAMPION
 from managers.state.commands import Drain
 from managers.state.records.tasks import GauntletPartTask
@@ -61,7 +60,6 @@ def test_the_wait_names_the_cause_and_the_remedy(cluster):
 
 @pytest.mark.parametrize(("other_schema", "parts"), [(2, 0), (3, 1)])
 def test_a_first_gauntlet_is_not_split_for_an_older_node(cluster, other_schema, parts):
-    cluster.count_games(100_000, YOUNG_SAMPLES)
     job = cluster.add_candidate(B)
     cluster.start_job(job)
     decision = build_deciders(other_schema).splitter.decide(cluster.state, cluster.now, {job: ahead(25)}, {})

@@ -147,11 +147,6 @@ def relative_share_after_gain(gain, cores=2, **sections):
     return shares[GAME] / shares[OTHER_GAME]
 
 
-@pytest.mark.parametrize(("gain", "ratio"), [(-50, 1), (0, 1), (60, 1 / 2), (600, 1 / 6)])
-def test_scarce_cores_go_mostly_to_the_games_that_have_gained_least(gain, ratio):
-    assert relative_share_after_gain(gain) == pytest.approx(ratio)
-
-
 @pytest.mark.parametrize("options", [{"cores": 12}, {"scheduler": {"minimum_share": 0.1}}, {"selfplay": {}}])
 def test_gains_do_not_count_with_enough_cores_with_shares_that_are_set_or_from_scratch(options):
     assert relative_share_after_gain(600, **options) == pytest.approx(1)

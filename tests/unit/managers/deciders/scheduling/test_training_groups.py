@@ -2,7 +2,6 @@
 
 import pytest
 
-from managers.deciders.learning.pacing import RUN_OVERHEAD_S, LearningLoopTuner
 from managers.deciders.scheduling.ddp_groups import SLOW_PAUSE_S
 from managers.deciders.scheduling.training_groups import (
     REPORT_S,
@@ -12,17 +11,15 @@ from managers.deciders.scheduling.training_groups import (
 from managers.report.job_details import DispatchContext, explain_job_status
 from managers.state.commands import (
     Cancel,
-    Complete,
     ExpireLeases,
     Fail,
-    ReportSelfplayCount,
     ReportSoloTrainingTime,
     ReportTrustedAddress,
 )
 from managers.state.records.jobs import JobEndCause, SoloTrainingTime
 from managers.state.records.members import CLOCK_SESSION_MIN
 from p2p.auth.command_authorization import RIGHTS
-from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, StateBuilder, training, training_outcome
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, StateBuilder, training
 from tests.support.builders.settings import build_settings
 from tests.unit.managers.deciders.scheduling.test_child_jobs import SharedRun
 
@@ -190,23 +187,6 @@ def test_a_run_goes_where_it_gets_most_gpus_and_prefers_them_in_one_machine(gpus
     run = lan.enqueue(training().model_copy(update={"batch": 4096}))
     lan.decide()
     assert lan.job(run).node in hosts
-
-
-def test_the_batch_of_a_long_run_grows_to_fill_its_group():
-    lan = Lan(dict.fromkeys("abcd", 1))
-    lan.complete(lan.enqueue(training().model_copy(update={"steps": 4})), training_outcome(A))
-    lan.do(ReportSelfplayCount(game=GAME, node="a", count={"games": 10**5, "rows": 10**7}))
-    assert LearningLoopTuner(lan.settings).choose_run_size(lan.state, GAME).batch == 4096
-    assert LearningLoopTuner(build_settings()).choose_run_size(lan.state, GAME).batch == 256
-
-
-@pytest.mark.parametrize(("nodes", "speedup"), [("abcd", 1.5), ("a", 1)])
-def test_the_speedup_of_a_run_is_measured_and_not_taken_from_the_number_of_helpers(nodes, speedup):
-    lan = Lan(dict.fromkeys(nodes, 1))
-    lan.train()
-    lan.advance(RUN_OVERHEAD_S + ALONE_S / 1.5)
-    lan.do(Complete(job=lan.run, fence=lan.job(lan.run).fence, outcome=training_outcome(A)))
-    assert LearningLoopTuner(lan.settings).learning_speeds(lan.state)[GAME].speedup == pytest.approx(speedup)
 
 
 def test_a_wrong_network_and_a_pending_upgrade_are_reported():

@@ -69,17 +69,17 @@ def test_only_free_nodes_that_are_trusted_with_training_help():
     [
         ("own.10", [0], {}, 1),
         ("own.10", [0] * 5, {}, 5),  # each has four cores
-        ("own.10", [1] * 3, {}, 1),
-        ("own.10", [8], {}, 4),
-        ("guest.10", [1] * 10, {}, 5),
+        ("own.10", [1] * 3, {}, 3),
+        ("own.10", [8], {}, 8),
+        ("guest.10", [1] * 10, {}, 10),
         ("guest.10", [1] * 99, {}, 12),
-        ("guest.10", [200], {}, 4),
+        ("guest.10", [200], {}, 8),
         (INVITED_PREFIX, [1] * 24, {}, 1),
         ("guest.10", [1] * 24, {"max_concurrent_jobs": 1}, 1),
         ("own.10", [0], {"max_concurrent_jobs": 3}, 3),
     ],
 )
-def test_half_of_the_gpus_may_train_different_games_unless_a_limit_is_set(prefix, gpus, training_settings, runs):
+def test_each_gpu_may_train_a_different_game_unless_a_limit_is_set(prefix, gpus, training_settings, runs):
     cluster = StateBuilder("a")
     for number, count in enumerate(gpus):
         cluster.join(f"{prefix}{number:06x}", gpus=count, session=CLOCK_SESSION_MIN)

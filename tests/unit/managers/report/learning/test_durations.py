@@ -1,11 +1,11 @@
 """How the cost model scales with the work, the cores and the number of games."""
 
-from types import SimpleNamespace
-
 import pytest
 
+from managers.deciders.learning.game_samples import SAMPLES_PER_GAME
+from managers.deciders.learning.recipe import YOUNG, current_plan
 from managers.report.learning import durations
-from tests.support.builders.cluster_state import START, A, StateBuilder, training
+from tests.support.builders.cluster_state import A, StateBuilder, training
 from tests.support.builders.settings import build_settings
 
 GAME = "square8_2p"  # the costs were measured on this board
@@ -74,15 +74,11 @@ def test_a_gauntlet_takes_longer_on_a_larger_board():
     assert model.job_duration("square19_2p", "gauntlet").likely_s > 2 * model.job_duration(GAME, "gauntlet").likely_s
 
 
-def test_the_wait_for_a_gauntlet_covers_both_games_and_training(monkeypatch):
-    samples = 2 * durations.SAMPLES_PER_GAME * durations.BATCH_MIN
-    monkeypatch.setattr(durations, "count_samples_until_first_test", lambda *_: samples)
-    monkeypatch.setattr(durations, "compute_learning_owed", lambda *_: SimpleNamespace(core_s=100, games=50))
-    games = durations.BATCH_MIN  # each sample is used twice
-    steps = 2 * durations.SAMPLES_PER_GAME
-    game_s = durations.NET_GAME[0]
-    assert work_s(build_model().first_gauntlet_delay(GAME)) == pytest.approx(games * game_s + steps * STEP_S)
-    assert work_s(build_model().owed_learning_time(GAME, START)) == pytest.approx(100 + 50 * game_s)
+def test_the_wait_for_a_gauntlet_covers_both_games_and_training():
+    model = build_model(has_net=True)
+    draws = current_plan(model.state, model.settings, GAME).draws_until_test.value
+    selfplay_s = draws / YOUNG.passes / SAMPLES_PER_GAME * durations.NET_GAME[0]
+    assert work_s(model.next_gauntlet_delay(GAME)) == pytest.approx(selfplay_s + draws / durations.BATCH_MIN * STEP_S)
 
 
 def test_the_range_of_a_guess_includes_a_fast_cpu():

@@ -8,7 +8,7 @@ from managers.state.commands import Drain
 from p2p.exchange.audits import guest_replicator
 from p2p.exchange.audits.guest_replicator import ARCHIVE_S, ATTEMPTS_MAX, RETRY_S
 from p2p.transport.client.signed_calls import UnreachableError
-from tests.support.builders.cluster_state import START, A
+from tests.support.builders.cluster_state import START, A, B
 from tests.support.nodes.exchange_node import RENTED, RENTED_2, RENTED_3, digests, fake_shard, refusal
 
 NEW, OLD, OLDEST = fake_shard(1), fake_shard(2), fake_shard(3)
@@ -103,5 +103,6 @@ def test_shards_from_before_the_replay_window_are_not_copied(build_node):
     node = build_node(RENTED, RENTED_2)
     node.cluster.train_net(A)
     node.count_games(RENTED, START, rows=1_000_000)
+    node.cluster.train_net(B, rows_made=1_000_000)
     node.store(NEW, fake_shard(5000))
     assert replicate(node) == {RENTED_2: [NEW.sha256]}

@@ -17,7 +17,7 @@ from p2p.exchange.retention.shard_retention import ShardRetention, disk_shortage
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.training.run_files.run_folder import WINDOW_FILE
-from tests.support.builders.cluster_state import START, A, single_node
+from tests.support.builders.cluster_state import START, A, B, single_node
 from tests.support.nodes.exchange_node import INVITED, RENTED, SHARD_BYTES, digests, fake_shard, write_file
 from tests.support.nodes.file_holder import GAME, random_content, write_fake_shard
 from tests.support.nodes.lone_node import StubNode
@@ -51,9 +51,9 @@ def test_games_within_two_windows_stay_and_those_that_others_have_go_first(tmp_p
     assert find_expired_shards([merged, *refs], {made[1]}, {GAME: 250_000}) == old, "no row counts twice"
 
 
-@pytest.mark.parametrize(("free_gb", "left"), [(5.0, 8), (4.9, 5)])
-def test_old_games_are_deleted_only_when_the_disk_gets_full(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, free_gb: float, left: int
+@pytest.mark.parametrize(("free_gb", "trained_rows", "left"), [(5.0, 500_000, 8), (4.9, 500_000, 7), (4.9, 1, 8)])
+def test_old_games_are_deleted_only_when_the_disk_gets_full_and_a_run_has_read_them(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, free_gb: float, trained_rows: int, left: int
 ):
     monkeypatch.setattr(shard_retention, "FREED_GB", 0.0)
     folder = NodeFolder(tmp_path)
@@ -65,9 +65,10 @@ def test_old_games_are_deleted_only_when_the_disk_gets_full(
     cluster = single_node()
     cluster.do(
         ReportSelfplayCount(
-            game=GAME, node=next(iter(cluster.state.members)), count=SelfplayCount(games=1, rows=250_000)
+            game=GAME, node=next(iter(cluster.state.members)), count=SelfplayCount(games=1, rows=500_000)
         )
     )
+    cluster.train_net(A, rows_made=trained_rows)
     node = StubNode(cluster, settings=settings, folder=folder)
     kept = ShardRetention(
         SimpleNamespace(node=node, table=table, peers=Peers(), policy=SimpleNamespace(is_audited_guest=lambda _: False))
@@ -113,6 +114,7 @@ def test_an_audited_guest_keeps_uncounted_shards_and_the_copies_that_it_trains_o
     node = build_node(RENTED)
     node.cluster.train_net(A)
     node.count_games(RENTED, START, rows=1_000_000)
+    node.cluster.train_net(B, rows_made=1_000_000)
     counted, uncounted, recent_copy = map(fake_shard, (5000, 5001, 1))
     node.store(counted, uncounted)
     node.store(recent_copy, fake_shard(5002), own=False)

@@ -1,20 +1,20 @@
-"""A run that is sized for a GPU waits for one; without any, learning continues with runs that are sized for CPUs."""
+"""A planned run waits for a GPU; without any, it goes to CPUs until one is back."""
 
 import pytest
 
-from managers.deciders.learning.gpu_runs import RESIZED, cancel_or_warn_gpuless_runs, has_usable_gpu
-from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.free_capacity import ReportedCapacity
+from managers.deciders.scheduling.gpu_runs import HAS_GPU, NO_GPU, cancel_or_warn_gpuless_runs, has_usable_gpu
 from managers.deciders.scheduling.job_dispatcher import Dispatcher
 from managers.deciders.scheduling.job_resources import GPU_WAIT_S
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
+from managers.deciders.scheduling.training_limits import RUN_S
 from managers.report.status_lists import render_wait_row
 from managers.state.commands import Fail, RequeueJob, TakeRole
 from managers.state.records.jobs import JobEndCause
-from tests.support.builders.cluster_state import GAME, START, training
+from tests.support.builders.cluster_state import GAME, START, A, StateBuilder, training, training_outcome
 from tests.support.builders.settings import build_settings
-from tests.unit.managers.deciders.learning.test_pacing import LearningState
-from tests.unit.managers.deciders.snapshots import make_job, make_member, make_run, make_state
+from tests.unit.managers.deciders.snapshots import make_ended_job, make_job, make_member, make_run, make_state
 
 SETTINGS = build_settings()
 BROKEN = {"gpu": ReportedCapacity(1 << 40, 0, frozenset(), frozenset())}
@@ -22,10 +22,10 @@ BROKEN = {"gpu": ReportedCapacity(1 << 40, 0, frozenset(), frozenset())}
 
 @pytest.fixture
 def cluster():
-    cluster = LearningState()
+    cluster = StateBuilder("a")
     cluster.join()
     cluster.join("gpu", gpus=1)
-    cluster.run(rows=9_000_000, between_s=600, took_s=300, samples=10_240_000, sized_for="gpu")
+    cluster.complete(cluster.enqueue(make_run(sized_for="gpu")), training_outcome(A))
     cluster.count_games(10**6, 3 * 10**7)
     return cluster
 
@@ -41,7 +41,7 @@ def assigned(cluster, machines, unfit=()):
     return [body.node for body in decision.commands]
 
 
-def test_a_gpu_run_waits_with_a_warning_and_is_then_replaced_by_a_shorter_one(cluster):
+def test_a_gpu_run_waits_with_a_warning_and_then_goes_to_cpus(cluster):
     (run,) = cluster.apply_decision(coordinate(cluster, {}))
     assert assigned(cluster, {}) == ["gpu"]
     assert assigned(cluster, BROKEN) == assigned(cluster, {}, unfit=["gpu"]) == []
@@ -51,9 +51,9 @@ def test_a_gpu_run_waits_with_a_warning_and_is_then_replaced_by_a_shorter_one(cl
     cluster.advance(GPU_WAIT_S)
     assert assigned(cluster, BROKEN) == []
     cluster.apply_decision(coordinate(cluster, BROKEN))
-    assert cluster.job(run.id).reason == RESIZED
-    (shorter,) = cluster.apply_decision(coordinate(cluster, BROKEN))
-    assert 20 * shorter.task.steps * shorter.task.batch < run.task.steps * run.task.batch
+    assert cluster.job(run.id).reason == NO_GPU
+    (cpu_run,) = cluster.apply_decision(coordinate(cluster, BROKEN))
+    assert cpu_run.task == run.task.model_copy(update={"sized_for": "cpu"})
     assert assigned(cluster, BROKEN)
 
 
@@ -64,7 +64,7 @@ def test_a_gpu_run_waits_again_after_the_cluster_was_switched_off(cluster):
     cluster.do(TakeRole(role="LEADER", node="leader", session=1, lease_s=86_400))
     assert not coordinate(cluster, BROKEN).commands
     cluster.advance(GPU_WAIT_S)
-    assert [command.reason for command in coordinate(cluster, BROKEN).commands] == [RESIZED]
+    assert [command.reason for command in coordinate(cluster, BROKEN).commands] == [NO_GPU]
 
 
 def test_learning_continues_at_once_when_no_member_has_a_gpu_left(cluster):
@@ -72,14 +72,16 @@ def test_learning_continues_at_once_when_no_member_has_a_gpu_left(cluster):
     cluster.join("gpu", session=2)
     cluster.apply_decision(coordinate(cluster, {}))
     (run,) = cluster.apply_decision(coordinate(cluster, {}))
-    assert f"{run.id} is sized for CPUs" in coordinate(cluster, {}).waits[0].message
+    assert f"{run.id} is meant for CPUs" in coordinate(cluster, {}).waits[0].message
 
 
-def test_the_first_cpu_run_replaces_the_speed_of_the_gpu(cluster):
-    cluster.rows = 3 * 10**7
-    cluster.run(rows=1000, between_s=600, took_s=310, samples=25_600, sized_for="cpu")
-    cluster.count_games(10**7, 3 * 10**8)
-    assert TrainingCoordinator(SETTINGS).training_task(cluster.state, GAME, has_gpu=False).steps == 100
+def test_a_slow_run_on_cpus_moves_to_a_gpu_that_has_come_back(cluster):
+    (run,) = cluster.apply_decision(coordinate(cluster, BROKEN))
+    cluster.start_job(run.id, "a")
+    assert not coordinate(cluster, {}).commands
+    cluster.advance(RUN_S + 1)
+    assert not coordinate(cluster, BROKEN).commands
+    assert [command.reason for command in coordinate(cluster, {}).commands] == [HAS_GPU]
 
 
 def test_a_run_that_ran_out_of_memory_returns_to_the_only_gpu(cluster):
@@ -102,6 +104,7 @@ def test_a_requeued_run_with_fixed_steps_waits_for_a_limited_time(cluster):
     [("gpu", 0, True, 0), ("cpu", 0, False, 0), ("cpu", 1, False, 1), ("cpu", 0, True, 1)],
 )
 def test_a_started_run_continues_and_is_reported_only_if_it_could_have_had_a_gpu(sized_for, gpus, had_gpu, warnings):
-    state = make_state(make_member(gpus=gpus), make_job(make_run(sized_for=sized_for), "a"))
-    decision = cancel_or_warn_gpuless_runs(state, build_settings(), START, had_gpu=had_gpu)
+    previous_run = make_ended_job(make_run(sized_for="gpu" if had_gpu else "cpu"))
+    state = make_state(make_member(gpus=gpus), previous_run, make_job(make_run(sized_for=sized_for), "a"))
+    decision = cancel_or_warn_gpuless_runs(state, build_settings(), START)
     assert (decision.commands, len(decision.waits)) == ((), warnings)

@@ -1,4 +1,4 @@
-"""TrainingCoordinator: decides when a candidate is trained, from which net, and for how many steps.
+"""TrainingCoordinator: queues the runs that the games' plans call for (../learning/recipe.py), as machines allow.
 
 A run is queued when enough new games have arrived since the previous run was queued, no run of the configuration is
 active, and the samples allow it: each may be drawn `training.passes` times, then new ones are needed. Where every
@@ -6,16 +6,17 @@ net has a gauntlet (`evaluation.time_share` is 1) the next run waits for the las
 """
 
 from collections.abc import Collection
-from math import ceil
+from typing import NamedTuple
 
 from managers.deciders.decision import Decision, backoff_condition, failure_streak, wait_condition
 from managers.deciders.learning import growth
-from managers.deciders.learning.evaluation_budget import FULL_TIME_SHARE
-from managers.deciders.learning.gpu_runs import cancel_or_warn_gpuless_runs
-from managers.deciders.learning.pacing import BATCH_MIN, LearningLoopTuner, StepsAndBatch
+from managers.deciders.learning.feedback_loop_controller import gauntlet_options
+from managers.deciders.learning.game_samples import count_samples
+from managers.deciders.learning.recipe import BATCH_MIN, FULL_TIME_SHARE, LATER_RATE, current_plan, plan_game
 from managers.deciders.learning.starting_net import bundled_net_wait
-from managers.deciders.learning.young_loop import learning_rate_boost
+from managers.deciders.learning.traffic_budgets import min_new_net_interval_s
 from managers.deciders.scheduling.cpu_trainers import RUN_CORES_MAX, count_idle_cores, count_training_cores
+from managers.deciders.scheduling.gpu_runs import cancel_or_warn_gpuless_runs, cancel_slow_cpu_runs
 from managers.deciders.scheduling.training_limits import (
     active_run_count,
     concurrent_runs_max,
@@ -25,23 +26,27 @@ from managers.deciders.scheduling.training_limits import (
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
-from managers.state.records.adopted_nets import is_bundled_net
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.learners import Learner, NetRecord, NetStatus
-from managers.state.records.tasks import GauntletOptions, TrainingTask
+from managers.state.records.tasks import TrainingTask
 from managers.state.reducers.apply_command import derive_seed
-from managers.state.schema import NotFinalizedError
+from managers.state.schema import RECIPE_SCHEMA, NotFinalizedError
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError
-from ringrift_core.training.replay_window.window_size import WINDOW_MIN, recent_window_size, replay_window_size
+from ringrift_core.training.replay_window.window_size import replay_window_size
 from ringrift_core.training.sample_reuse import plan_training_steps
 
 TRAINING_PRIORITY = 70
-GAUNTLET_PRIORITY = 80
-LATER_RATE = 0.5  # factor on the learning rate of runs that continue from a net
-SAMPLES_PER_GAME = 60  # assumed until a configuration has games
+GROWTH_RETRY_S = 3600.0  # pause after a failed attempt to grow
 THREADS_MAX = 256  # the most threads that a job spec allows
 STEPS_MAX = (1 << 31) - 1  # the most steps that a job spec allows
+
+
+class StepsAndBatch(NamedTuple):
+    """How much a run learns."""
+
+    steps: int  # 0: as many as the samples allow
+    batch: int
 
 
 class TrainingCoordinator:
@@ -49,7 +54,6 @@ class TrainingCoordinator:
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
-        self._tuner = LearningLoopTuner(settings)
 
     def decide(
         self, state: ClusterState, now: float, *, has_gpu: bool = True, silent: Collection[str] = ()
@@ -68,9 +72,8 @@ class TrainingCoordinator:
                 decision += Decision(waits=(wait,))
 
         if has_gpu:
-            return decision
-        had_gpu = any(speed.on_gpu for speed in self._tuner.learning_speeds(state).values())
-        return cancel_or_warn_gpuless_runs(state, self._settings, now, had_gpu=had_gpu) + decision
+            return cancel_slow_cpu_runs(live_state, self._settings, now) + decision
+        return cancel_or_warn_gpuless_runs(state, self._settings, now) + decision
 
     def dispatch_training_job(
         self, state: ClusterState, config_key: str, size: str | None = None, *, has_gpu: bool = True
@@ -110,45 +113,34 @@ class TrainingCoordinator:
         sizes, if the net cannot grow to `grown`.
         """
         has_gpu = has_gpu and bool(gpu_trainers(state, self._settings))
-        training = self._settings.training
         learner = state.learner(game)
         parent = learner.nets.get(learner.player or "")
+        samples = count_samples(state, game)
+        plan = plan_game(samples, self._settings, state.schema_version)
 
-        # Choose the size of the net and the length of the run.
-        if parent is None:
-            size: str | None = grown or growth.choose_first_size(state, self._settings, has_gpu=has_gpu)
-            run = self._first_run_size(training.bootstrap_steps)
-        else:
-            if grown is None:
-                size = self._choose_larger_size(state, game, has_gpu=has_gpu)
-            else:
-                size = growth.validate_larger_size(game, parent, grown)
-            cost = growth.relative_step_cost(game, parent, size)
-            run = self._tuner.choose_run_size(state, game, cost, has_gpu=has_gpu)
-            if learner.outdated_rows and training.steps == "auto":
-                # The window is at least as large as the run, so a longer run would reach the outdated samples.
-                steps_max = max(1, _count_usable_samples(learner) // run.batch)
-                run = StepsAndBatch(min(run.steps, steps_max), run.batch)
+        size: str | None = plan.size.value
+        if grown is not None:
+            size = grown if parent is None else growth.validate_larger_size(game, parent, grown)
+        elif parent is not None and (size == parent.arch or not _may_grow(state, game, plan.size.value)):
+            size = None
         growth.require_known_size(state, size)
 
         seed = derive_seed(f"{self._settings.seed}/training/{game}", len(learner.nets))
-        gate = gauntlet_options(self._settings) if self._tests_every_net else None
-        task = _downgrade_for_schema(state, self.build_task(learner, parent, size, run, seed))
-        if task.net_version > 1:  # the boost is measured with Muon only
-            learning_rate = task.learning_rate * learning_rate_boost(learner, self._settings)
-            task = task.model_copy(update={"learning_rate": learning_rate})
+        task = self.build_task(learner, parent, size, StepsAndBatch(plan.steps.value, plan.batch.value), seed)
 
-        # Record the device that the length assumes, so that a run sized for a GPU is kept off CPUs (gpu_runs.py).
-        is_paced = parent is not None and training.steps == "auto"
-        if state.schema_version >= 2 and (is_paced or not has_gpu):
-            task = task.model_copy(update={"sized_for": "gpu" if has_gpu else "cpu"})
-        return task.model_copy(update={"gate": gate})
-
-    def _choose_larger_size(self, state: ClusterState, game: str, *, has_gpu: bool) -> str | None:
-        """Choose the size to grow to, if any. After a failure the net does not grow, since that needs more memory."""
-        if failure_streak(state, game, "training").count:
-            return None
-        return growth.choose_larger_size(state, game, self._settings, has_gpu=has_gpu)
+        # A planned run may take hours on CPUs, so it is kept off them while there is a GPU (gpu_runs.py).
+        sized_for = None
+        if not has_gpu:
+            sized_for = "cpu"
+        elif parent is not None and self._settings.training.steps == "auto":
+            sized_for = "gpu"
+        changes = {
+            "learning_rate": plan.learning_rate.value,
+            "window": plan.window.value if plan.steps.value else 0,
+            "sized_for": sized_for,
+            "gate": gauntlet_options(self._settings, plan.test_sims.value) if self._tests_every_net else None,
+        }
+        return _downgrade_for_schema(state, task.model_copy(update=changes))
 
     def rival_task(self, state: ClusterState, job: Job) -> None:
         """Return None, because no rival net is trained. Programs written for 0.4.0 may call this method."""
@@ -156,13 +148,10 @@ class TrainingCoordinator:
     def distillation_task(self, state: ClusterState, game: str, size: str) -> TrainingTask:
         """Plan the training of a small net from scratch. Raise PreconditionError if there are too few games."""
         seed = derive_seed(f"{self._settings.seed}/distillation/{game}", state.seq)
-        task = self.build_task(state.learner(game), None, size, self._first_run_size(0), seed)
-        return _downgrade_for_schema(state, task)
-
-    def _first_run_size(self, steps: int) -> StepsAndBatch:
-        """Size a run that starts from random weights. With `steps` 0, it gets as many as two passes need."""
         batch = self._settings.training.batch_size
-        return StepsAndBatch(steps, BATCH_MIN if batch == "auto" else batch)
+        run = StepsAndBatch(0, BATCH_MIN if batch == "auto" else batch)
+        task = self.build_task(state.learner(game), None, size, run, seed)
+        return _downgrade_for_schema(state, task)
 
     def build_task(
         self,
@@ -172,12 +161,9 @@ class TrainingCoordinator:
         run: StepsAndBatch,
         seed: int,
         *,
-        warmup: bool = True,
+        warmup: bool = True,  # noqa: ARG002 - programs of 0.5.0 may pass it; the plan now lowers the rate
     ) -> TrainingTask:
-        """Build the task that continues from `parent`, or trains a new net if that is None.
-
-        `size` None keeps the parent's size. `warmup` lowers the learning rate of imported nets while games are few.
-        """
+        """Build a task from the settings alone. `parent` None trains a new net; `size` None keeps the parent's."""
         training = self._settings.training
         total = learner.total_data
         rows = max(0, total.rows - learner.lost_rows) if parent is None else total.rows
@@ -191,9 +177,6 @@ class TrainingCoordinator:
         )
 
         learning_rate = training.learning_rate * (1.0 if parent is None else LATER_RATE)
-        if warmup and parent is not None:
-            learning_rate *= imported_net_lr_factor(learner, parent)
-
         return TrainingTask(
             game=learner.game,
             parent=None if parent is None else parent.sha256,
@@ -257,12 +240,11 @@ class TrainingCoordinator:
             return "the latest candidate is being tested"
         if (wait := bundled_net_wait(state, game, self._settings)) is not None:
             return wait.message
-        if missing_samples := _count_outdated_in_window(learner):
-            return f"{missing_samples:,} more samples must replace those from before the bundled net"
-        needed, new_games = self.games_needed_and_new(learner)
+        needed = current_plan(state, self._settings, game).run_games.value
+        new_games = learner.untrained_data.games
         if new_games < needed:
             return f"{new_games} of {needed} new games"
-        if (left_s := self._tuner.next_run_at(state, game) - now) > 0:
+        if (left_s := self._next_run_at(state, game) - now) > 0:
             return f"the next run can start in {left_s:.0f} s"
         return self.data_shortage_reason(state, game, now)
 
@@ -272,71 +254,34 @@ class TrainingCoordinator:
         return self._settings.evaluation.time_share >= FULL_TIME_SHARE and not self._settings.promotion.skip_gauntlet
 
     def games_needed_and_new(self, learner: Learner) -> tuple[int, int]:
-        """How many games the next run needs, and how many have come since the last one."""
-        is_first_run = learner.current is None  # `nets` may already hold a net that a person has added
-        if is_first_run and self._settings.selfplay.bootstrap == "heuristic":
-            needed = max(1, self._settings.selfplay.bootstrap_games)
-        elif (samples := self._settings.training.sample_threshold) is not None:
-            needed = _estimate_games_for_samples(learner, samples)
-        else:
-            needed = self._settings.training.trigger_threshold_games
-        return needed, learner.untrained_data.games
+        """How many games the next run needs, and how many have come since the last one. For programs of 0.5.0."""
+        state = ClusterState(learners={learner.game: learner})
+        return current_plan(state, self._settings, learner.game).run_games.value, learner.untrained_data.games
+
+    def _next_run_at(self, state: ClusterState, game: str) -> float:
+        """The earliest time for the next run, by the settings and by the traffic that a new net causes."""
+        training = self._settings.training
+        runs = state.jobs.finished_for_game(game, "training")
+        latest_run = next((job for job in runs if job.status is JobStatus.SUCCEEDED), None)
+        latest_at = state.learner(game).trained_at if latest_run is None else latest_run.queued_at
+        if latest_at is None:
+            return 0.0
+        traffic_s = min_new_net_interval_s(state, game) if training.steps == "auto" else 0.0
+        return latest_at + max(training.min_interval_seconds, traffic_s)
 
 
-def _estimate_games_for_samples(learner: Learner, samples: int) -> int:
-    """Convert a threshold in samples to games. The new games reach the result exactly when they have those samples."""
-    for counts in (learner.untrained_data, learner.total_data):
-        if counts.games and counts.rows:
-            return ceil(samples * counts.games / counts.rows)
-    return ceil(samples / SAMPLES_PER_GAME)
-
-
-def _count_usable_samples(learner: Learner) -> int:
-    return max(0, learner.total_data.rows - learner.outdated_rows)
-
-
-def _count_outdated_in_window(learner: Learner) -> int:
-    """Return how many new samples it takes to push the outdated ones out of the smallest replay window."""
-    if not learner.outdated_rows:
-        return 0
-    total = max(WINDOW_MIN, learner.total_data.rows)
-    window = min(replay_window_size(total), recent_window_size(total, samples=0))
-    return max(0, window - _count_usable_samples(learner))
+def _may_grow(state: ClusterState, game: str, size: str) -> bool:
+    """Whether growth is safe to try. It needs more memory, so a failed run postpones it."""
+    for job in state.jobs.finished_for_game(game, "training"):
+        if (job.ended_at or 0.0) < state.now - GROWTH_RETRY_S:
+            break
+        if job.status is JobStatus.FAILED and job.task.kind == "training" and job.task.size == size:
+            return False
+    return not failure_streak(state, game, "training").count
 
 
 def _downgrade_for_schema(state: ClusterState, task: TrainingTask) -> TrainingTask:
-    """Use net version 1 until the cluster is finalized, because its members may be unable to read a later one."""
-    return task if state.schema_version >= 2 else task.model_copy(update={"net_version": 1})
-
-
-def imported_net_lr_factor(learner: Learner, net: NetRecord) -> float:
-    """The factor on the learning rate of a net that was trained elsewhere, and of its descendants.
-
-    It rises to 1 as the replay window fills: at the full rate, a few games would undo what many have taught.
-    """
-    rows = max(1, _count_usable_samples(learner))
-    if rows >= WINDOW_MIN:
-        return 1.0
-    for _ in learner.nets:  # bounded, because nothing rules out a cycle of parents
-        if net.job is None:
-            # The bundled nets of the large boards were adapted, so their files record no samples.
-            is_trained = net.samples_total >= WINDOW_MIN or is_bundled_net(learner, net.sha256)
-            return rows / WINDOW_MIN if is_trained else 1.0
-        net = learner.nets.get(net.parent or "", net)
-    return 1.0
-
-
-def gauntlet_options(settings: Settings) -> GauntletOptions:
-    """The thresholds, games and priority of a candidate's gauntlet, from the settings."""
-    evaluation = settings.evaluation
-    promotion = settings.promotion
-    return GauntletOptions(
-        games=evaluation.games,
-        games_max=evaluation.games_max,
-        random=promotion.random_win_rate,
-        heuristic=promotion.heuristic_win_rate,
-        champion=promotion.vs_previous_win_rate,
-        anchors_max=evaluation.anchors_max,
-        priority=GAUNTLET_PRIORITY,
-        attempts_max=settings.jobs.attempts_max,
-    )
+    """Leave out what the members of a cluster that is not finalized may be unable to read."""
+    if state.schema_version < RECIPE_SCHEMA:
+        task = task.model_copy(update={"window": 0})
+    return task if state.schema_version >= 2 else task.model_copy(update={"net_version": 1, "sized_for": None})

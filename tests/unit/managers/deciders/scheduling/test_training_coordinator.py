@@ -2,7 +2,9 @@
 
 import pytest
 
-from managers.deciders.learning.training_coordinator import SAMPLES_PER_GAME, TrainingCoordinator, gauntlet_options
+from managers.deciders.learning.feedback_loop_controller import gauntlet_options
+from managers.deciders.learning.game_samples import SAMPLES_PER_GAME
+from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from managers.state.commands import AddNet, Enqueue, Promote
 from managers.state.records.learners import NetStatus, SelfplayCount
 from managers.state.records.tasks import GauntletOptions, TrainingOutcome, TrainingTask
@@ -355,10 +357,10 @@ def test_a_run_names_a_device_if_its_length_assumes_one(nets, steps, gpus, schem
     assert TrainingCoordinator(build_settings(training={"steps": steps})).training_task(state, GAME).sized_for == device
 
 
-@pytest.mark.parametrize(("setting", "steps"), [("auto", 400), (900, 900)])
-def test_an_automatic_run_does_not_reach_back_to_outdated_samples(setting, steps):
+@pytest.mark.parametrize("steps", ["auto", 900])
+def test_a_run_does_not_reach_back_to_outdated_samples(steps):
     state = make_state(make_learner(make_net(), rows=302_400, outdated_rows=200_000))
-    assert TrainingCoordinator(build_settings(training={"steps": setting})).training_task(state, GAME).steps == steps
+    assert TrainingCoordinator(build_settings(training={"steps": steps})).training_task(state, GAME).window == 102_400
 
 
 def test_a_first_run_has_the_requested_size_and_does_not_count_on_lost_samples():

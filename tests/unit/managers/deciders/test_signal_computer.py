@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.learning.signal_computer import (
+from managers.deciders.signal_computer import (
     TrainingSignals,
     TrainingUrgency,
     UnifiedSignalComputer,

@@ -4,10 +4,10 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from managers.deciders.learning.limits import CANDIDATES_STUCK
-from managers.deciders.learning.measured_gains import failed_candidate_streak
-from managers.deciders.learning.training_coordinator import TrainingCoordinator
+from managers.deciders.learning.measured_gains import elo_gain_per_hour, elo_with_margin, failed_candidate_streak
+from managers.deciders.learning.recipe import current_plan
+from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from managers.state.cluster_state import ClusterState
-from managers.state.records.adopted_nets import list_reigns_since_adoption
 from managers.state.records.learners import Learner
 from ringrift_core.config.schema import Settings
 from ringrift_core.training.sample_reuse import spent_sample_budget
@@ -50,17 +50,19 @@ class UnifiedSignalComputer:
 
     def __init__(self, settings: Settings) -> None:
         self._training = TrainingCoordinator(settings)
-        self._passes = settings.training.passes
+        self._settings = settings
 
     def compute_signals(self, state: ClusterState, game: str, now: float) -> TrainingSignals:
         """The signals of a configuration."""
         learner = state.learner(game)
         total = learner.total_data
-        needed, new_games = self._training.games_needed_and_new(learner)
+        needed = current_plan(state, self._settings, game).run_games.value
+        new_games = learner.untrained_data.games
         wait = self._training.wait_reason(state, game, now)
         rating = elo_with_margin(learner, learner.champion)
         current = learner.nets.get(learner.current or "")
-        samples = 0 if current is None else spent_sample_budget(current.samples_total, total.rows, self._passes)
+        passes = self._settings.training.passes
+        samples = 0 if current is None else spent_sample_budget(current.samples_total, total.rows, passes)
         return TrainingSignals(
             game=game,
             elo=None if rating is None else rating[0],
@@ -76,24 +78,6 @@ class UnifiedSignalComputer:
             should_train=wait is None,
             reason="enough new games" if wait is None else wait.message,
         )
-
-
-def elo_with_margin(learner: Learner, sha256: str | None) -> tuple[float, float] | None:
-    """A net's Elo and 95 % margin with the search that gauntlets use; None when it is not rated."""
-    rating = learner.rating(sha256)
-    return None if rating is None else (rating.elo, rating.margin)
-
-
-def elo_gain_per_hour(learner: Learner) -> float:
-    """Elo gained per hour from the first to the latest rated champion, by their latest ratings; 0 if unknown."""
-    rated = [(reign.at, elo_with_margin(learner, reign.sha256)) for reign in list_reigns_since_adoption(learner)]
-    points = [(at, rating[0]) for at, rating in rated if rating is not None]
-    if not points:
-        return 0.0
-    first_at, first_elo = points[0]
-    last_at, last_elo = points[-1]
-    hours = (last_at - first_at) / 3600
-    return (last_elo - first_elo) / hours if hours > 0 else 0.0
 
 
 def _has_regressed(learner: Learner) -> bool:

@@ -1,0 +1,260 @@
+"""The learning recipe: `plan_game` returns how a game is played, trained and tested next; pure.
+
+The plan depends on the game, its samples so far and the written settings, and never on the machines. A value that a
+user has written replaces the plan's. docs/design/recipe.md has the recipe as a table, and the evidence for it.
+"""
+
+from dataclasses import dataclass, replace
+from math import ceil, sqrt
+from typing import Generic, NamedTuple, TypeVar
+
+from managers.deciders.learning.game_samples import GameSamples, count_samples
+from managers.deciders.learning.growth import DRAWS_TO_REACH, FIRST_SIZE, next_size
+from managers.state.cluster_state import ClusterState
+from managers.state.schema import RECIPE_SCHEMA, SCHEMA_NEWEST
+from ringrift_core.config.net_sizes import can_grow
+from ringrift_core.config.schema import Settings
+from ringrift_core.config.settings_sections import TrainingSettings
+from ringrift_core.nn.net_cost import inference_multiplications
+from ringrift_core.players.names import NET_SIMS
+from ringrift_core.training.replay_window.window_size import WINDOW_MIN, planned_window_size, recent_window_size
+
+ValueT = TypeVar("ValueT")
+
+
+class Stage(NamedTuple):
+    """The values that differ between a young net and a trained one."""
+
+    reason: str
+    search_version: int
+    sims: int
+    run_samples_min: int  # new samples that a run waits for
+    passes: float  # draws for each new sample
+    test_sims: int
+
+
+# ---- the recipe ----
+
+YOUNG = Stage("a young net learns most from many cheap games", 1, 16, 30_000, 2.0, NET_SIMS)
+TRAINED = Stage("a trained net learns only from a search that is well ahead of it", 2, 64, 250_000, 3.0, 16)
+TRAINED_DRAWS = 5_000_000  # a net is young until it has drawn this many samples
+
+RUN_SHARE = 1 / 40  # a run waits for this many new samples per draw behind the net, so that runs grow with it
+BACKLOG_HIGH = 4  # in runs; searches deepen from this backlog on
+BACKLOG_MAX = 16  # in runs; a run skips the oldest samples of a longer backlog
+SIMS_MAX = 2048
+# The most that a run computes, in multiplications of forward passes: five to ten minutes of one GPU.
+RUN_COST_MAX = 2e15
+DRAW_OVERHEAD = 7e7  # loading a sample, in the same unit
+
+BATCH_MIN = 256
+STEPS_MAX = 4000  # a run that would need more steps doubles its batch
+LATER_RATE = 0.5  # factor on the learning rate of all runs but the first
+RATE_BOOST_MAX = 5.0
+RATE_BOOST_DRAWS = 3_000_000  # the boost of a young net has fallen to 1 here
+
+TEST_SHARE = 1 / 4  # of the tested draws; at 100 Elo per doubling, this adds about the 35 Elo that the gate looks for
+TEST_DRAWS_MIN = 500_000
+FULL_TIME_SHARE = 1.0  # the `evaluation.time_share` with which every net has a gauntlet at once
+
+SPARE_PASSES = 0.9  # usable share of `training.passes`; a run that wanted all of it would wait for ever
+NOT_FINALIZED = "the upgrade is not finalized"
+
+
+class Choice(NamedTuple, Generic[ValueT]):
+    """A value of the plan, and why it was chosen."""
+
+    value: ValueT
+    reason: str
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """How a game learns next."""
+
+    search_version: Choice[int]
+    sims: Choice[int]
+    full_share: float | None  # the share of full searches; None leaves it to the job
+    has_surplus: bool  # searches are deeper than usual, because training is behind
+    run_games: Choice[int]  # new games that the next run waits for
+    passes: float  # draws for each new sample
+    window: Choice[int]  # newest samples from which it draws
+    steps: Choice[int]  # 0: as many as the samples allow
+    batch: Choice[int]
+    learning_rate: Choice[float]
+    size: Choice[str]
+    draws_until_test: Choice[int]
+    test_sims: Choice[int]
+
+
+def current_plan(state: ClusterState, settings: Settings, game: str) -> Plan:
+    """Return the plan of a game in a cluster."""
+    return plan_game(count_samples(state, game), settings, state.schema_version)
+
+
+def plan_game(samples: GameSamples, settings: Settings, schema: int = SCHEMA_NEWEST) -> Plan:
+    """Plan a game's selfplay, its next run and its next test. An earlier `schema` limits what members can do."""
+    training = settings.training
+    stage = TRAINED if samples.draws >= TRAINED_DRAWS else YOUNG
+    size = _choose_size(samples, training, schema)
+
+    # A run is due after `run_samples` new ones. It reads all that have arrived by then, up to a limit.
+    passes = min(stage.passes, SPARE_PASSES * training.passes)
+    draws_max = RUN_COST_MAX / (inference_multiplications(samples.game, size.value) + DRAW_OVERHEAD)
+    planned_samples = min(max(stage.run_samples_min, RUN_SHARE * samples.draws), draws_max / passes / BACKLOG_MAX)
+    run_games = _choose_run_games(samples, settings, planned_samples)
+    run_samples = run_games.value * samples.samples_per_game
+    backlog_unit = max(planned_samples, run_samples)
+    new_samples = min(samples.new, BACKLOG_MAX * backlog_unit)
+
+    batch, steps = _choose_batch_and_steps(samples, training, draws=passes * new_samples)
+    sims = _choose_sims(settings, stage, backlog_runs=samples.backlog / backlog_unit)
+    is_full = settings.selfplay.sims == "auto" and settings.selfplay.cheap_sims is None
+    return Plan(
+        search_version=_choose_search_version(settings, stage, schema),
+        sims=sims,
+        full_share=settings.selfplay.full_share or (1.0 if is_full else None),
+        has_surplus=settings.selfplay.sims == "auto" and sims.value > stage.sims,
+        run_games=run_games,
+        passes=passes,
+        window=_choose_window(samples, training, new_samples, draws=steps.value * batch.value),
+        steps=steps,
+        batch=batch,
+        learning_rate=_choose_learning_rate(samples, training, batch.value, schema),
+        size=size,
+        draws_until_test=_choose_next_test(samples, settings),
+        test_sims=_choose_test_sims(samples, stage, schema),
+    )
+
+
+def plan_due_run(samples: GameSamples, settings: Settings, schema: int = SCHEMA_NEWEST) -> Plan:
+    """Return the plan as it will be when the games for the next run have arrived."""
+    run_games = plan_game(samples, settings, schema).run_games.value
+    missing = max(0, round(run_games * samples.samples_per_game) - samples.new)
+    return plan_game(replace(samples, new=samples.new + missing, played=samples.played + missing), settings, schema)
+
+
+def _written(value: ValueT, key: str) -> Choice[ValueT]:
+    return Choice(value, f"set in {key}")
+
+
+def _choose_size(samples: GameSamples, training: TrainingSettings, schema: int) -> Choice[str]:
+    if training.size != "auto":
+        if samples.size is None or samples.size == training.size or can_grow(samples.size, training.size):
+            return _written(training.size, "training.size")
+        return Choice(samples.size, f"it cannot grow to the {training.size} of training.size")
+    if samples.size is None:
+        if schema == 1:
+            return Choice("nano", NOT_FINALIZED)
+        if training.steps != "auto":
+            return Choice("nano", "the default for runs of a fixed length")
+        return Choice(FIRST_SIZE, "a small net learns fastest at first")
+
+    larger_size = next_size(samples.game, samples.size)
+    if larger_size is None:
+        return Choice(samples.size, "no larger net can be served in time")
+    if samples.draws >= DRAWS_TO_REACH[larger_size]:
+        return Choice(larger_size, f"it has outgrown {samples.size}")
+    return Choice(samples.size, f"it grows to {larger_size} after {DRAWS_TO_REACH[larger_size]:,} draws")
+
+
+def _choose_search_version(settings: Settings, stage: Stage, schema: int) -> Choice[int]:
+    if schema == 1:
+        return Choice(1, NOT_FINALIZED)
+    if "search_version" in settings.selfplay.model_fields_set:
+        return _written(settings.selfplay.search_version, "selfplay.search_version")
+    return Choice(stage.search_version, stage.reason)
+
+
+def _choose_sims(settings: Settings, stage: Stage, backlog_runs: float) -> Choice[int]:
+    """Double the simulations for each doubling of a high backlog. Surplus selfplay then makes fewer, better samples."""
+    if settings.selfplay.sims != "auto":
+        return _written(settings.selfplay.sims, "selfplay.sims")
+    if backlog_runs < BACKLOG_HIGH:
+        return Choice(stage.sims, stage.reason)
+    doublings = int(backlog_runs / BACKLOG_HIGH).bit_length()
+    return Choice(min(SIMS_MAX, stage.sims << doublings), "training cannot keep up with faster games")
+
+
+def _choose_run_games(samples: GameSamples, settings: Settings, planned_samples: float) -> Choice[int]:
+    training = settings.training
+    if samples.size is None and settings.selfplay.bootstrap == "heuristic":
+        return Choice(max(1, settings.selfplay.bootstrap_games), "the first net imitates these games of the heuristic")
+    if (threshold := training.sample_threshold) is not None:
+        return _written(ceil(threshold / samples.samples_per_game), "training.trigger_threshold_samples")
+    if "trigger_threshold_games" in training.model_fields_set:
+        return _written(training.trigger_threshold_games, "training.trigger_threshold_games")
+    if training.steps != "auto":
+        return Choice(training.trigger_threshold_games, "the default for runs of a fixed length")
+    return Choice(ceil(planned_samples / samples.samples_per_game), "the more a net has learned, the more it needs")
+
+
+def _choose_batch_and_steps(
+    samples: GameSamples, training: TrainingSettings, draws: float
+) -> tuple[Choice[int], Choice[int]]:
+    steps = None
+    if samples.size is None:
+        steps = Choice(training.bootstrap_steps, "the first run has training.bootstrap_steps")
+    elif training.steps != "auto":
+        steps = _written(training.steps, "training.steps")
+
+    batch = Choice(BATCH_MIN, "small batches learn most from each sample")
+    if training.batch_size != "auto":
+        batch = _written(training.batch_size, "training.batch_size")
+    elif steps is None:
+        while draws > STEPS_MAX * batch.value:
+            batch = Choice(2 * batch.value, "a long run needs large batches to use several GPUs")
+    return batch, steps or Choice(max(1, round(draws / batch.value)), "a few draws for each new sample")
+
+
+def _choose_window(samples: GameSamples, training: TrainingSettings, new_samples: float, draws: int) -> Choice[int]:
+    if samples.size is None or training.steps != "auto":
+        window = Choice(recent_window_size(samples.played, draws), "the newest samples")
+    else:
+        size = planned_window_size(samples.played, round(new_samples))
+        window = Choice(size, "all new samples, and the newest of the others")
+    if samples.outdated and window.value > samples.played - samples.outdated:
+        return Choice(max(1, samples.played - samples.outdated), "all samples since the bundled net took over")
+    return window
+
+
+def _choose_learning_rate(samples: GameSamples, training: TrainingSettings, batch: int, schema: int) -> Choice[float]:
+    if samples.size is None:  # from random weights, a higher rate would switch off most hidden channels for good
+        return Choice(training.learning_rate, "the first run has training.learning_rate")
+    rate = LATER_RATE * training.learning_rate
+
+    # This takes a run that was requested early, or a low written threshold.
+    usable_samples = max(1, samples.played - samples.outdated)
+    if samples.inherited_draws >= WINDOW_MIN > usable_samples:
+        return Choice(rate * usable_samples / WINDOW_MIN, "a few samples must not undo what many have taught")
+    if "learning_rate" in training.model_fields_set:
+        return Choice(rate, "half of training.learning_rate")
+
+    # The boost is measured with the default sizes and lengths, and with the optimizer of net version 2.
+    can_boost = (
+        samples.draws > 0 and training.steps == training.size == "auto" and min(schema, training.net_version) > 1
+    )
+    boost = min(RATE_BOOST_MAX, RATE_BOOST_DRAWS / samples.draws) if can_boost else 1.0
+    batch_factor = sqrt(max(1.0, batch / BATCH_MIN))
+    if boost > batch_factor:
+        return Choice(rate * boost, "a young net has much to unlearn")
+    return Choice(rate * batch_factor, "it follows the square root of the batch")
+
+
+def _choose_next_test(samples: GameSamples, settings: Settings) -> Choice[int]:
+    if settings.evaluation.time_share >= FULL_TIME_SHARE:
+        return _written(0, "evaluation.time_share")
+    if settings.training.steps != "auto":
+        return Choice(0, "training.steps is set, so any net may be tested")
+    if not samples.has_champion and "bootstrap_steps" in settings.training.model_fields_set:
+        return Choice(0, "training.bootstrap_steps is set, so the first net may be tested")
+    needed_draws = max(TEST_DRAWS_MIN, round(TEST_SHARE * (samples.draws - samples.untested_draws)))
+    return Choice(max(0, needed_draws - samples.untested_draws), "the gate cannot see the gain from fewer")
+
+
+def _choose_test_sims(samples: GameSamples, stage: Stage, schema: int) -> Choice[int]:
+    if not samples.has_champion or stage.test_sims == NET_SIMS:
+        return Choice(NET_SIMS, "a young net needs the full search to meet the baselines")
+    if schema < RECIPE_SCHEMA:
+        return Choice(NET_SIMS, NOT_FINALIZED)
+    return Choice(stage.test_sims, "a short search keeps the order of trained nets")

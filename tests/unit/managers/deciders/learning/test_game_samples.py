@@ -1,0 +1,72 @@
+"""What a game has played and trained, including the draws behind its starting net."""
+
+import pytest
+
+from managers.deciders.learning.game_samples import BUNDLED_DRAWS, count_samples
+from managers.deciders.learning.starting_net import build_bundled_promotion
+from managers.state.commands import AddNet
+from tests.support.builders.cluster_state import GAME, GAME_OF_THREE, A, B, C, StateBuilder, training_outcome
+
+
+@pytest.fixture
+def cluster():
+    cluster = StateBuilder("a")
+    cluster.join()
+    return cluster
+
+
+def add_net(cluster, net, game=GAME, **fields):
+    cluster.do(AddNet(game=game, sha256=net, size_bytes=1, version=1, **{"parent": None} | fields))
+
+
+def adopt_bundled_net(cluster, recorded_draws):
+    add_net(cluster, A, samples_total=recorded_draws)
+    cluster.do(build_bundled_promotion(cluster.learner(), A))
+
+
+@pytest.mark.parametrize("recorded_draws", [0, 2_000_000])
+def test_every_bundled_net_counts_as_trained(cluster, recorded_draws):
+    adopt_bundled_net(cluster, recorded_draws)
+    cluster.train_net(B, samples=recorded_draws + 700)
+    samples = count_samples(cluster.state, GAME)
+    assert (samples.draws, samples.inherited_draws, samples.untested_draws) == (BUNDLED_DRAWS + 700, BUNDLED_DRAWS, 700)
+
+
+def test_a_users_net_counts_with_the_draws_in_its_file(cluster):
+    add_net(cluster, A, samples_total=1234, parent=B)
+    cluster.force_promote(A)
+    assert count_samples(cluster.state, GAME).draws == 1234
+
+
+@pytest.mark.parametrize(("is_bundled_start", "draws"), [(False, 700), (True, BUNDLED_DRAWS)])
+def test_an_adapted_net_counts_with_the_draws_of_its_source(cluster, is_bundled_start, draws):
+    if is_bundled_start:
+        adopt_bundled_net(cluster, 0)
+    cluster.train_net(B, samples=700)
+    add_net(cluster, C, GAME_OF_THREE, parent=B)
+    cluster.force_promote(C, game=GAME_OF_THREE)
+    assert count_samples(cluster.state, GAME_OF_THREE).draws == draws
+
+
+def test_untested_draws_count_from_the_latest_gauntlet_whatever_its_verdict(cluster):
+    cluster.train_and_gate(A, "failed")
+    cluster.train_net(B, samples=30_000)
+    cluster.train_net(C, samples=40_000)
+    assert count_samples(cluster.state, GAME).untested_draws == 40_000 - cluster.learner().nets[A].samples_total
+
+
+def test_the_backlog_does_not_fall_when_a_run_begins_or_ends(cluster):
+    def backlog():
+        return count_samples(cluster.state, GAME).backlog
+
+    cluster.count_games(100, 3000)
+    cluster.train_net(A)
+    cluster.count_games(1100, 33_000)
+    assert backlog() == 30_000
+    job = cluster.enqueue_training(gate=None)
+    cluster.count_games(1200, 36_000)
+    assert backlog() == 30_000
+    cluster.complete(job, training_outcome(B))
+    assert backlog() == 30_000
+    cluster.count_games(3100, 93_000)
+    assert backlog() == 60_000
