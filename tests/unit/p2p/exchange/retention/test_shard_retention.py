@@ -86,7 +86,7 @@ def test_an_audited_guest_deletes_what_has_left_the_window_and_then_copies(lacki
 
 def test_a_full_disk_loses_no_more_than_needed_and_first_what_an_own_node_holds(build_node):
     node = build_node("a", "b", INVITED)
-    needed, *expired = (fake_shard(age_s, rows=100) for age_s in range(4))
+    needed, *expired = (fake_shard(age_s, rows=ROWS) for age_s in range(4))
     node.store(needed, *expired)
     node.count_games("a", START)
     node.peers["b"].hold(expired[0])
@@ -103,7 +103,7 @@ def test_a_full_disk_loses_no_more_than_needed_and_first_what_an_own_node_holds(
 
 def test_a_full_disk_is_reported_if_a_run_needs_all_old_shards(build_node):
     node = build_node("a")
-    node.store(fake_shard(1))
+    node.store(fake_shard(0, rows=ROWS), fake_shard(1))
     write_file(node.folder.run("job") / WINDOW_FILE, fake_shard(1).manifest)
     node.free_bytes = 0
     node.run(ShardRetention(node.files).run_pass())
