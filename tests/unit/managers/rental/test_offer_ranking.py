@@ -44,8 +44,9 @@ def test_one_gpu_measures_about_the_same_on_every_board_and_a_slower_one_measure
     for size in {size for _, size in NETS}:
         by_board = [measure_speed(board, size) for board in {board for board, _ in NETS}]
         assert max(by_board) < 1.1 * min(by_board)
-    speeds = [measure_speed(board, size) for board, size in NETS]
-    assert max(speeds) < 1.75 * min(speeds)  # 2x32 against micro
+    speeds = [measure_speed(board, size) for board, size in NETS if size != "2x32"]
+    assert max(speeds) < 1.7 * min(speeds)
+    assert measure_speed("hex8", "2x32") == pytest.approx(measure_speed("hex8", "nano"), rel=0.1)
     assert max(measure_speed(board, size, "RTX 3070") for board, size in NETS) < min(speeds)
 
 
