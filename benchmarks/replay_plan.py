@@ -114,6 +114,12 @@ def count_after(game: str, generations: list[Generation]) -> GameSamples:
     )
 
 
+def estimate_total_s(generations: list[Generation], wanted: int) -> float:
+    """Return the CPU time after one more generation, of `wanted` samples or with 0 of as many as the last one."""
+    times_s = [generation.selfplay_s + generation.training_s for generation in generations]
+    return sum(times_s) + times_s[-1] * (wanted / generations[-1].samples if wanted else 1.0)
+
+
 def main() -> None:
     """Run generations until the next one would exceed the CPU time, and print each as JSON."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
@@ -132,10 +138,9 @@ def main() -> None:
     log = options.folder / "generations.jsonl"
     generations = [Generation(**json.loads(line)) for line in log.read_text().splitlines()] if log.exists() else []
     while True:
-        times_s = [generation.selfplay_s + generation.training_s for generation in generations]
-        if sum(times_s) + max(times_s, default=0) > 60 * options.core_minutes:
-            return
         wanted = next(iter(options.samples[len(generations) :]), 0)
+        if generations and estimate_total_s(generations, wanted) > 60 * options.core_minutes:
+            return
         samples = count_after(options.game, generations)
         generation = run_generation(options.folder, len(generations) + 1, samples, settings, wanted)
         generations.append(generation)
