@@ -104,9 +104,9 @@ class QueuePopulator:
             wanted_teams = sorted(teams.elements(), reverse=True)
             surplus = _cancel_surplus(remaining_jobs, -teams.total())
 
-        # Queue the missing jobs. Cancelled ones do not count towards their configuration's share.
+        # Queue the missing jobs. They take over the time slices of the cancelled ones.
         for name in cancelled_ids:
-            balance = self._share_balance_without_job(balance, state.jobs.active[name], now)
+            balance = self._balance_without_slice(balance, state.jobs.active[name])
         new_jobs_max = max(0, min(PASS_MAX, ACTIVE_MAX - len(state.jobs.active)))
         enqueues = self._enqueue_selfplay(tasks, balance, resting_games, wanted_teams[:new_jobs_max])
         return Decision((*cancellations, *surplus, *enqueues), waits)
@@ -231,12 +231,13 @@ class QueuePopulator:
         """Whether a job's time slice is over and another configuration is further behind its share."""
         if self._runtime_s(job, now) < self._time_slice_s or len(balance.shares) <= 1:
             return False
-        return self._share_balance_without_job(balance, job, now).most_underserved(resting) not in {None, job.game}
+        return self._balance_without_slice(balance, job).most_underserved(resting) not in {None, job.game}
 
-    def _share_balance_without_job(self, balance: SelfplayShareBalance, job: Job, now: float) -> SelfplayShareBalance:
+    def _balance_without_slice(self, balance: SelfplayShareBalance, job: Job) -> SelfplayShareBalance:
+        """Take back the time slice that a job was planned with. What it has run beyond that still counts."""
         if job.game not in balance.received:
             return balance
-        return balance.with_core_seconds(job.game, -self._scheduler.core_seconds(job, now))
+        return balance.with_core_seconds(job.game, -job.cores * self._time_slice_s)
 
     def _enqueue_selfplay(
         self,

@@ -14,6 +14,7 @@ from managers.state.commands import Assign, Cancel, Drain, Enqueue, HaltAll, Rem
 from managers.state.field_bounds import COUNT_MAX
 from managers.state.records.settings import ClusterSettings
 from managers.state.records.tasks import SelfplayTask
+from ringrift_core.game.config_key import CONFIG_KEYS
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, START, A, B, StateBuilder, selfplay, training
 from tests.support.builders.settings import build_settings
 from tests.unit.managers.deciders.snapshots import (
@@ -356,3 +357,18 @@ def test_queued_jobs_without_cores_are_cancelled_only_if_they_are_many_and_the_m
 def test_selfplay_leaves_room_in_the_queue_for_other_jobs(monkeypatch):
     monkeypatch.setattr("managers.deciders.scheduling.queue_populator.ACTIVE_MAX", 3)
     assert populate(make_state(make_member(cores=8), make_job(make_run()))) == ({}, [(GAME, 1)] * 2)
+
+
+@pytest.mark.parametrize("cores", [1, 2])
+def test_each_of_twelve_games_has_its_turn_in_the_first_round(cores):
+    games = tuple(map(str, CONFIG_KEYS))
+    decider = populator(*games, selfplay={"bootstrap_games": 10**6})
+    cluster = StateBuilder()
+    cluster.join(cores=cores)
+    played = set()
+    for _ in range(len(games) // cores):
+        for job in cluster.apply_decision(decider.decide(cluster.state, cluster.now)):
+            cluster.start_job(job.id)
+            played.add(job.game)
+        cluster.advance(605)
+    assert played == set(games)
