@@ -3,6 +3,8 @@
 VENV := .venv
 BIN := $(VENV)/bin
 OUT := out
+INSTALL_LOG := $(VENV)/install.log
+QUIETLY := > $(INSTALL_LOG) || { cat $(INSTALL_LOG); exit 1; }
 ENVIRONMENTS ?= $(OUT)/environments
 WORKERS ?= 3  # tests side by side on two cores: many wait for real processes
 PYTEST = $(BIN)/python -m pytest --numprocesses=$(WORKERS) --dist=loadfile --no-loadscope-reorder
@@ -225,11 +227,11 @@ $(BIN)/python:
 	@deploy/install_programs.sh $(VENV)
 
 $(VENV)/run.stamp: pyproject.toml constraints.txt | $(BIN)/python
-	@echo "installing RingRift into $(VENV)"
-	@deploy/install_programs.sh $(VENV) --progress-bar on --editable .
+	@echo "installing RingRift into $(VENV), which takes a few minutes; the log is $(INSTALL_LOG)"
+	@deploy/install_programs.sh $(VENV) --editable . $(QUIETLY)
 	@touch $@
 
 $(VENV)/dev.stamp: pyproject.toml constraints.txt | $(BIN)/python
-	@echo "installing RingRift and the test tools into $(VENV)"
-	@deploy/install_programs.sh $(VENV) --progress-bar on --editable '.[dev]'
+	@echo "installing RingRift and the test tools into $(VENV), which takes a few minutes; the log is $(INSTALL_LOG)"
+	@deploy/install_programs.sh $(VENV) --editable '.[dev]' $(QUIETLY)
 	@touch $(VENV)/run.stamp $@

@@ -10,7 +10,7 @@ from typing import Any
 
 import numpy as np
 
-from managers.files.data_folders import infer_game, is_data_dir, list_shard_folders
+from managers.files.data_folders import infer_game, is_data_dir, list_shard_folders, resolve_data_dir
 from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.batch import RaggedIds
 from ringrift_core.game.config_key import ConfigKey
@@ -39,7 +39,7 @@ def iter_samples(
     """
     if batch_games < 1 or (max_games is not None and max_games < 1):
         raise InvalidArgumentError("max_games and batch_games must be at least 1")
-    root = Path(folder).expanduser()
+    root = resolve_data_dir(Path(folder).expanduser())
     if game is None and any(root.glob("*.npz")):
         raise InvalidArgumentError('a folder of shards may hold several games; specify one, such as game="hex8_2p"')
     key = ConfigKey.parse_typed(game or infer_game(root))

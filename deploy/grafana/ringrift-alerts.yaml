@@ -13,7 +13,7 @@ groups:
         annotations:
           summary: "No net has improved in {{ $labels.job }} for {{ $value | humanizeDuration }}"
           description: "No board has had a new champion for more than 6 hours."
-          action: "Run `ringrift-p2p status`: its first lines name the most likely cause."
+          action: "Run `ringrift status`: its first lines name the most likely cause."
       - alert: RingRiftNoMajority
         expr: max by (job) (ringrift_majority) == 0
         for: 2m
@@ -22,7 +22,7 @@ groups:
         annotations:
           summary: "Too few voters of {{ $labels.job }} are responding"
           description: "Selfplay continues, but no net is trained or promoted without a majority of the voters."
-          action: "Run `ringrift-p2p voters` on a node that is responding, and restart the missing voters."
+          action: "Run `ringrift voters` on a node that is responding, and restart the missing voters."
       - alert: RingRiftDown
         expr: max by (job) (up and on (job, instance) last_over_time(ringrift_uptime_seconds[1d])) == 0
         for: 2m
@@ -31,7 +31,7 @@ groups:
         annotations:
           summary: "No node of {{ $labels.job }} is responding to Prometheus"
           description: "All nodes that responded in the last day are down, or Prometheus cannot reach them."
-          action: "Run `ringrift-p2p status` on one of the machines, and restart its node if it is not running."
+          action: "Run `ringrift status` on one of the machines, and restart its node if it is not running."
       - alert: RingRiftNodeSilent
         # two nodes that have lost each other call each other silent: at least half of those that answer must agree
         expr: avg by (job, host) (ringrift_node_silent) >= 0.5
@@ -41,7 +41,7 @@ groups:
         annotations:
           summary: "{{ $labels.host }} is silent"
           description: "The cluster has lost contact with the node, and has given its jobs to others."
-          action: "Restart it, or check its network. If it is gone for good: `ringrift-p2p nodes remove {{ $labels.host }}`."
+          action: "Restart it, or check its network. If it is gone for good: `ringrift nodes remove {{ $labels.host }}`."
       - alert: RingRiftServiceDown
         expr: min by (job, host, service) (ringrift_service_up) == 0
         for: 10m
@@ -59,7 +59,7 @@ groups:
         annotations:
           summary: "{{ $labels.host }} does not have the champion of {{ $labels.config }}"
           description: "Programs that load the canonical net of {{ $labels.config }} there play with another one, or with none."
-          action: "Run `ringrift-p2p status` there for the reason, and `ringrift sync models` to fetch a missing net."
+          action: "Run `ringrift status` there for the reason, and `ringrift sync models` to fetch a missing net."
       - alert: RingRiftDiskNearlyFull
         expr: min by (job, host) (ringrift_disk_free_bytes / ringrift_disk_bytes) < 0.1
         for: 15m
@@ -77,7 +77,7 @@ groups:
         annotations:
           summary: "Only {{ $value | humanizePercentage }} of the paid GPU time is reaching training"
           description: "Rented machines are costing money for work that does not improve a net."
-          action: "Run `ringrift-p2p status` on the leader for the bottleneck and its remedy."
+          action: "Run `ringrift status` on the leader for the bottleneck and its remedy."
       # the excluded types have rules of their own
       - alert: RingRiftCriticalCondition
         expr: max by (job, type) (ringrift_conditions{severity="critical",type!~"QuorumLost|NodeDown|ServiceDown|ChampionNotInstalled|ChampionRolledBack|NoImprovement|GpuTimeWasted"}) > 0
@@ -87,7 +87,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} reports {{ $labels.type }}"
           description: "A critical condition has lasted for 2 minutes."
-          action: "Run `ringrift-p2p status` on the leader, or read `conditions` in /health, for the cause and its remedy."
+          action: "Run `ringrift status` on the leader, or read `conditions` in /health, for the cause and its remedy."
       - alert: RingRiftWarningCondition
         expr: max by (job, type) (ringrift_conditions{severity="warning",type!~"QuorumLost|NodeDown|ServiceDown|ChampionNotInstalled|ChampionRolledBack|NoImprovement|GpuTimeWasted"}) > 0
         for: 10m
@@ -96,7 +96,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} reports {{ $labels.type }}"
           description: "A warning condition has lasted for 10 minutes."
-          action: "Run `ringrift-p2p status` on the leader, or read `conditions` in /health, for the cause and its remedy."
+          action: "Run `ringrift status` on the leader, or read `conditions` in /health, for the cause and its remedy."
   - name: ringrift_rollbacks
     rules:
       - alert: ModelRollbackTriggered
@@ -114,7 +114,7 @@ groups:
         annotations:
           summary: "{{ $labels.model_id }} was rolled back {{ $value }} times in 24 hours"
           description: "Automatic rollbacks have stopped: look at the training data and the gauntlets of the last nets."
-          action: "Run `ringrift-p2p models` to compare them. The next promotion allows automatic rollbacks again."
+          action: "Run `ringrift models` to compare them. The next promotion allows automatic rollbacks again."
       - alert: EloDegradation
         expr: max by (model_id) (ringrift_production_model_baseline_elo) - max by (model_id) (ringrift_production_model_elo) > 50
         for: 15m

@@ -26,6 +26,7 @@ from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.members import Member
 
 TARGET_SHARE = 0.8  # the bottleneck is named if the share is below this
+RECOVERED_SHARE = 0.85  # a warning lasts until the share is above this, so that it does not flap
 PERIOD_S = 1800.0
 POLL_S = 15.0
 GAP_MAX_S = 125.0  # a longer gap between two polls, as when the leader slept, is not measured
@@ -171,7 +172,9 @@ class RentedGpuEfficiencyMeter:
         startup_times = (pair for interval in self._intervals for pair in interval.startup.items())
         excused = _sum_by_key((cause, gpu_s) for (node, cause), gpu_s in startup_times if node in self._rented_at)
         expected_s = paid_s - sum(excused.values())
-        needs_attention = bool(gpus) and expected_s >= gpus * WARN_AFTER_S and useful_s < TARGET_SHARE * expected_s
+        was_raised = self.efficiency is not None and self.efficiency.needs_attention
+        share_min = RECOVERED_SHARE if was_raised else TARGET_SHARE
+        needs_attention = bool(gpus) and expected_s >= gpus * WARN_AFTER_S and useful_s < share_min * expected_s
 
         causes = sorted(wasted, key=lambda cause: -wasted[cause])
         main_cause = max(causes, key=lambda cause: wasted[cause] - excused[cause]) if needs_attention else causes[0]
@@ -180,7 +183,7 @@ class RentedGpuEfficiencyMeter:
             gpu_hours=paid_s / 3600,
             share=useful_s / paid_s,
             wasted={cause.value: wasted[cause] / paid_s for cause in causes if wasted[cause] > 0},
-            bottleneck=main_cause.value if useful_s < TARGET_SHARE * paid_s else None,
+            bottleneck=main_cause.value if needs_attention or useful_s < TARGET_SHARE * paid_s else None,
             needs_attention=needs_attention,
         )
 

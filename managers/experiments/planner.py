@@ -7,7 +7,7 @@ from math import ceil
 from managers.deciders.scheduling.trial_scheduler import cluster_trial_slots
 from managers.experiments.arms import PlannedArm, plan_match_arms, plan_training_arms
 from managers.experiments.schemas import GAMES_MAX, SEEDS_MIN, ExperimentRequest
-from managers.report.learning.durations import NET_GAME, RUN_OVERHEAD_S, scale_cost_to_board_size
+from managers.report.learning.durations import RUN_OVERHEAD_S, scale_cost_to_board_size
 from managers.state.cluster_state import ClusterState
 from managers.state.records.experiments import ExperimentPlan
 from managers.state.records.tasks import TRIALS_MAX, TrainingTask, TrialDesign, TrialPlayer
@@ -24,7 +24,7 @@ EXPERT_NAMES_SCHEMA = 3  # earlier releases would take the names after expert-v1
 CPU_START_S = 5.0
 GPU_START_S = 30.0
 # Searched decisions per game, and the exponent by which they grow with the number of cells.
-DECISIONS = (63.0, NET_GAME[1])
+DECISIONS = (63.0, 1.3)
 SEARCH_S = 2e-5  # time per simulation, without the net
 # Multiplications of a net's forward pass per second. Those of a GPU are assumed, not measured.
 CPU_PLAY_PER_S = 5e10

@@ -83,9 +83,11 @@ class ModelInstaller:
         except StorageError as error:
             conditions.append(champion_file_condition("Failed", str(error), "registry"))
 
+        # A joining node may get a state in which it is not a member yet.
+        is_alone = state.members.keys() <= {self._settings.current.node.node_id}
         for learner in learners:
             try:
-                conditions += self._install_champion(learner, now, is_alone=len(state.members) < 2)
+                conditions += self._install_champion(learner, now, is_alone=is_alone)
             except RingriftError as error:
                 conditions.append(champion_file_condition("Failed", str(error), learner.game, learner.champion))
 

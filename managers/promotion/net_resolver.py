@@ -191,8 +191,8 @@ def _explain_unknown_net(typed: str) -> str:
     if keyword in {"champion", "current"}:
         return f"there is no {keyword} net yet; wait for one, or name another net"
     if keyword in EXPERTS:
-        return f"the bundled net is not in the cluster; add it with `ringrift-p2p models label {keyword} --name NAME`"
+        return f"the bundled net is not in the cluster; add it with `ringrift models label {keyword} --name NAME`"
     return (
         f"unknown net {typed[:80]!r}; use champion, current, {EXPERT}, a name, a version or 8 digits of a digest; "
-        "`ringrift-p2p models` lists them"
+        "`ringrift models` lists them"
     )

@@ -51,9 +51,7 @@ class NetVersionResolver:
         if not matches:
             if version is None:
                 return prefix
-            raise InvalidArgumentError(
-                f"{game} has no former champion with {target}; `ringrift-p2p models` lists the nets"
-            )
+            raise InvalidArgumentError(f"{game} has no former champion with {target}; `ringrift models` lists the nets")
         if len(matches) > 1 and matches & former_champions:
             raise self._ambiguity_error(f"{len(matches)} nets of {game} have {target}", matches)
         return min(matches)

@@ -9,7 +9,7 @@ from managers.cluster.heartbeat_table import NodeReport
 from managers.cluster.usage_records import GpuEfficiency
 from managers.deciders.audit.valid_ratings import with_valid_ratings
 from managers.deciders.decision import failure_streak
-from managers.deciders.learning.measured_gains import failed_candidate_streak, find_gains, find_stall_time
+from managers.deciders.learning.measured_gains import find_gains, find_stall_time
 from managers.deciders.scheduling.job_resources import uses_gpu
 from managers.rental.cluster_view import ClusterView, GameProgress, RentedNodeActivity
 from managers.rental.proof.records import JOB_STEPS
@@ -26,8 +26,6 @@ from ringrift_core.players.ladder import EXPERT_ELOS
 
 FIRST_ELO = 1200.0  # the Elo that a game counts with until it has a rated champion
 RECENT_S = 600.0  # how long a finished job stays in the view; it covers a change of the renting node
-
-AWAITED_FAILURES = 2  # a game whose candidates have failed so often in a row has had its tests
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +103,7 @@ def measure_progress(state: ClusterState, settings: Settings, game: str) -> Game
     progress = GameProgress(
         gain_times=tuple(gain.at for gain in gains if learner.nets[gain.sha256].job is not None),
         is_champion_unrated=learner.champion is not None and learner.champion not in learner.ladder_ratings,
-        untested_since=_find_untested_time(learner),
+        untested_since=find_untested_time(learner),
         stalled_since=find_stall_time(learner, can_grow=settings.training.size == "auto") or 0.0,
     )
 
@@ -120,10 +118,8 @@ def measure_progress(state: ClusterState, settings: Settings, game: str) -> Game
     return progress
 
 
-def _find_untested_time(learner: Learner) -> float:
-    """Return since when nets have waited for a gauntlet, or 0 if none is worth waiting for."""
-    if failed_candidate_streak(learner) >= AWAITED_FAILURES:
-        return 0.0
+def find_untested_time(learner: Learner) -> float:
+    """Return since when nets have waited for a gauntlet, or 0 if none does."""
     trained_nets = (net for net in reversed(learner.nets.values()) if net.job is not None)
     waiting_nets = takewhile(lambda net: net.gauntlet is None or net.status is NetStatus.PASSED, trained_nets)
     return min((net.at for net in waiting_nets), default=0.0)

@@ -28,6 +28,7 @@ from managers.machine.resource_monitor import ResourceSnapshot
 from managers.pipeline import PASS_S, Pipeline
 from managers.promotion.records import PromotionTicket
 from managers.promotion.results import opponent_results
+from managers.rental.view_builder import find_untested_time
 from managers.report import cluster_status, status_records
 from managers.report.diagnostics.gpu_problems import find_gpu_conditions
 from managers.report.diagnostics.problems import derive_conditions, escalate_severity, find_rental_idleness
@@ -55,7 +56,7 @@ from managers.state.records.members import LEADER, RoleLease
 from managers.state.records.rating_lookups import elo_at_promotion
 from managers.state.reducers.counters import count_promotions
 from ringrift_core.config.schema import Settings
-from ringrift_core.players.ladder import EXPERT_ELOS
+from ringrift_core.players.ladder import EXPERT_ELOS, list_known_opponents
 from ringrift_core.players.names import EXPERT
 
 HEALTHY = Health(status="ok")
@@ -270,24 +271,14 @@ class _GameStatusBuilder:
         self._scheduler = SelfplayScheduler(inputs.settings)
         self._progress = {name: activity.job_progress.progress for name, activity in inputs.work.items()}
         self._shares = self._scheduler.target_shares(inputs.state, inputs.now)
-
-        # Give each game's estimator only the finished jobs that matter to it.
-        self._finished_jobs: dict[str, dict[str, Job]] = {game: {} for game in inputs.games}
-        for name, job in inputs.state.jobs.finished.items():
-            if job.kind != "selfplay" and job.game in self._finished_jobs:
-                self._finished_jobs[job.game][name] = job
-        self._estimators = {
-            game: build_eta_estimator(self._prune_state_for_game(game), inputs.settings, inputs.now, inputs.work)
-            for game in inputs.games
-        }
+        self._eta = build_eta_estimator(inputs.state, inputs.settings, inputs.now, inputs.work)
 
     def build_job_status(self, job: Job) -> status_records.JobStatusRow:
-        eta = self._estimators.get(job.game) or EtaEstimator(self._inputs.state, self._inputs.now)
-        return build_job_row(job, self._inputs.work.get(job.id), eta)
+        return build_job_row(job, self._inputs.work.get(job.id), self._eta)
 
     def build_game_status(self, game: str) -> status_records.GameStatus:
         inputs = self._inputs
-        eta = self._estimators[game]
+        eta = self._eta
         state = eta.state
         learner = eta.state.learner(game)
         selfplay_metrics = [eta.job_progress_metrics(job) for job in state.jobs.active_for_game(game, "selfplay")]
@@ -340,9 +331,11 @@ class _GameStatusBuilder:
             milestones=milestones,
             paused=is_paused,
             bundled_elo=EXPERT_ELOS.get(game) if learner.elo_scale == "ladder" else None,
+            opponent_elos=list_known_opponents(game) if learner.elo_scale == "ladder" else {},
             resumed_at=inputs.resumed_at.get(game),
             step=None if is_paused else candidate_stage(eta, game, new_games, signals.games_wanted, self._progress),
             tally=dict(learner.tally),
+            untested_since=find_untested_time(learner) or None,
         )
 
     def _selfplay_player(self, game: str) -> str:
@@ -372,11 +365,6 @@ class _GameStatusBuilder:
             return unsaved_games
         previous_total = previous.games + previous.unsaved_games
         return max(unsaved_games, previous_total - counted)
-
-    def _prune_state_for_game(self, game: str) -> ClusterState:
-        """Drop the finished jobs of selfplay and of other games, so that later scans of the state are quick."""
-        state = self._inputs.state
-        return state.model_copy(update={"jobs": state.jobs.model_copy(update={"finished": self._finished_jobs[game]})})
 
 
 def _reported_games_per_h(playing: list[ProgressMetrics]) -> float | None:
@@ -420,16 +408,16 @@ def _build_champion_status(state: ClusterState, learner: Learner) -> status_reco
 
 def _find_champion_gauntlet(state: ClusterState, game: str, reign: Reign) -> tasks.GauntletOutcome | None:
     """Find the results of the gauntlet that promoted the champion, if the state still has that job."""
-    for job in reversed(state.jobs.finished.values()):
+    for job in state.jobs.finished_for_game(game, "gauntlet"):
         outcome = job.outcome
-        if job.game == game and isinstance(outcome, tasks.GauntletOutcome) and outcome.result == reign.evidence:
+        if isinstance(outcome, tasks.GauntletOutcome) and outcome.result == reign.evidence:
             return outcome
     return None
 
 
 def _latest_training_losses(state: ClusterState, game: str) -> dict[str, float]:
-    for job in reversed(state.jobs.finished.values()):
-        if job.game == game and isinstance(job.outcome, tasks.TrainingOutcome):
+    for job in state.jobs.finished_for_game(game, "training"):
+        if isinstance(job.outcome, tasks.TrainingOutcome):
             return {name: value for name, value in job.outcome.losses.items() if math.isfinite(value)}
     return {}
 

@@ -136,6 +136,8 @@ class GameStatus(StateRecord):
     step: CandidateStage | None = None
     paused: bool = False
     bundled_elo: float | None = None  # the bundled net's Elo; None on the old scale
+    opponent_elos: dict[str, float] = Field(default_factory=dict)  # of some built-in players; empty on the old scale
+    untested_since: float | None = None  # when the oldest net was trained that is newer than every finished test
     resumed_at: float | None = None  # when it was last added or resumed, as far as this node knows
     tally: dict[str, int]  # all trainings, verdicts, promotions and rollbacks (state/reducers/counters.py)
 

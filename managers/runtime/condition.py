@@ -61,6 +61,7 @@ class ConditionType(StrEnum):
 
     # serving moves
     CHAMPION_CACHE_FAILING = "ChampionCacheFailing"
+    NO_CHAMPION = "NoChampion"
     CHAMPION_WEAKER = "ChampionWeaker"
     CHAMPION_UNMEASURED = "ChampionUnmeasured"
 

@@ -208,7 +208,7 @@ async def _open_main_port(
         reason = f"{_format_address(node.host, node.port)} cannot be used ({describe_bind_error(error)})"
         if must_listen:
             raise StorageError(
-                f"{reason}: another node or `ringrift loop` may be using it (check with `ringrift-p2p status`); stop "
+                f"{reason}: another node or `ringrift loop` may be using it (check with `ringrift status`); stop "
                 "it, or choose another --port (node.port)"
             ) from error
         show(f"{reason}: set node.port; the training loop works without this port")

@@ -5,10 +5,11 @@ from typing import Literal
 
 from pydantic import BaseModel, ConfigDict, ValidationError
 
+from managers.files.data_folders import BACKUP_HEADER
 from ringrift_core.errors import RingriftError
 from ringrift_core.storage import exists, read_bounded
 
-HEADER = "backup.json"  # describes the backup
+HEADER = BACKUP_HEADER  # describes the backup
 STATE = "state.json"  # the snapshot of the replicated state
 HEADER_BYTES_MAX = 1 << 16
 

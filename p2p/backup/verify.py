@@ -95,10 +95,7 @@ def read_verified_contents(backup: Path) -> BackupContents:
         problems.append(str(error))
     if inventory and inventory.at == header.at and inventory.state_sha256 != hashlib.sha256(snapshot).hexdigest():
         raise StorageError(f"{backup / STATE}: damaged: it has changed since it was backed up; use another backup")
-    try:
-        state = StateMachine().load(snapshot)
-    except StorageError as error:
-        raise StorageError(f"{backup / STATE}: {error}") from error
+    state = _load_state(backup, snapshot)
 
     # Check each file. The inventory entries that are left over belong to missing files.
     folder = NodeFolder(_find_files_root(backup))
@@ -124,6 +121,18 @@ def read_verified_contents(backup: Path) -> BackupContents:
     problems += describe_missing(state, nets, records.ledger)
     usable = [file for file in intact_files if not records.is_withdrawn(file)]
     return BackupContents(folder.root, header, state, usable, problems, inventory is not None, records)
+
+
+def read_backup_state(backup: Path) -> ClusterState:
+    """Return the state in a backup, without checking its other files. Raises StorageError if it is unreadable."""
+    return _load_state(backup, read_bounded(backup / STATE, FILE_BYTES_MAX))
+
+
+def _load_state(backup: Path, snapshot: bytes) -> ClusterState:
+    try:
+        return StateMachine().load(snapshot)
+    except StorageError as error:
+        raise StorageError(f"{backup / STATE}: {error}") from error
 
 
 def _require_records(root: Path, inventory: BackupInventory | None) -> BackupRecords:

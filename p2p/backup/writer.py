@@ -62,7 +62,7 @@ class IncompleteBackupError(StorageError):
         super().__init__(
             f"the backup is incomplete: {'; '.join(problems)}. A running node fetches these from the others: try "
             "again in a minute, or also back up a node that has them to this folder. If a named net is lost, remove "
-            "its name with `ringrift-p2p models label`"
+            "its name with `ringrift models label`"
         )
         self.problems = tuple(problems)
         self.report = report

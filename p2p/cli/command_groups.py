@@ -4,23 +4,26 @@ from typing import Any
 
 from typer.core import TyperGroup
 
+from p2p.cli.path_options import with_path_checks
+
 RUN_NODE = "run-node"  # the name in `ringrift` for `ringrift-p2p` without a command
+MAIN_COMMANDS = {
+    "learn": "Learn the game in the terminal.",
+    "play": "Play a game in the terminal.",
+    "rent": "Train stronger players on rented machines, within a budget.",
+    "loop": "Train stronger players on this machine.",
+    RUN_NODE: "Run a node of a cluster.",
+    "status": "Show what got stronger, what it cost and what to do next.",
+    "report": "Save the dashboard as one HTML page.",
+    "serve": "Serve the champions' moves to other programs.",
+    "models": "List the nets.",
+    "config": "Show or change the cluster's settings.",
+    "backup": "Back up what the cluster has learned.",
+    "doctor": "Check this machine.",
+}
 HELP_PANELS = {
     "ringrift": {
-        "Commands that most people need": (
-            "learn",
-            "play",
-            "rent",
-            "loop",
-            RUN_NODE,
-            "status",
-            "report",
-            "serve",
-            "models",
-            "config",
-            "backup",
-            "doctor",
-        ),
+        "Commands that most people need": tuple(MAIN_COMMANDS),
         "Commands to monitor a cluster": ("jobs", "curves", "events", "incidents", "probe", "notify"),
         "Commands to manage a cluster": ("up", "nodes", "promote", "tokens", "voters", "upgrade"),
         "Commands to maintain a node": ("guard", "restore", "sync", "daemons", "old-names"),
@@ -69,7 +72,7 @@ class SectionedHelpGroup(TyperGroup):
     """The top level of a command line."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:  # noqa: ANN401 - typer's Context class is private
-        """Lay out the help first, because `--help` prints it during parsing."""
+        """Prepare the help and the parameters first, because parsing uses them."""
         for title, names in HELP_PANELS[str(self.name)].items():
             for name in filter(self.commands.__contains__, names):
                 command: Any = self.commands.pop(name)
@@ -77,6 +80,7 @@ class SectionedHelpGroup(TyperGroup):
                 self.commands[name] = command
 
         # Hide the value placeholder of flags: typer would show `--json <bool>`, although it refuses `--json true`.
+        # Check the paths in all other parameters.
         pending_commands: list[Any] = [self]
         while pending_commands:
             command = pending_commands.pop()
@@ -84,4 +88,6 @@ class SectionedHelpGroup(TyperGroup):
             for parameter in command.get_params(ctx):
                 if getattr(parameter, "is_flag", False):
                     parameter.metavar = ""
+                else:
+                    parameter.callback = with_path_checks(parameter.callback)
         return super().parse_args(ctx, args)

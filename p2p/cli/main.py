@@ -2,11 +2,12 @@
 
 import sys
 from pathlib import Path
+from textwrap import fill
 from typing import Annotated, Any, NoReturn
 
 import typer
 
-from p2p.cli.command_groups import RUN_NODE, SectionedHelpGroup
+from p2p.cli.command_groups import MAIN_COMMANDS, RUN_NODE, SectionedHelpGroup
 from p2p.cli.commands.backup import backup, restore
 from p2p.cli.commands.bench import bench
 from p2p.cli.commands.daemons import daemons
@@ -17,7 +18,7 @@ from p2p.cli.commands.serve_moves import serve
 from p2p.cli.commands.sync import sync
 from p2p.cli.commands.tournament import tournament
 from p2p.cli.commands.training import curve, shards, train
-from p2p.cli.exit_codes import run_and_exit
+from p2p.cli.exit_codes import BAD_INPUT, run_and_exit
 from p2p.cli.experiment.commands import experiment
 from p2p.cli.report.command import report
 from p2p.cli.shared_options import (
@@ -42,9 +43,18 @@ class AllCommandsGroup(SectionedHelpGroup):
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:  # noqa: ANN401 - typer's Context class is private
         """Load the node commands only when they may be needed, because that slows the start of every other command."""
+        # Scripts read the commands from `--help`, so only a terminal gets the short version.
+        if args in ([], ["--help"]) and sys.stdout.isatty():
+            typer.echo(self._format_short_help())
+            raise typer.Exit(0 if args else BAD_INPUT)
         if not args or args[0] not in self.commands:
             self.add_node_commands()
-        return super().parse_args(ctx, args)
+        return super().parse_args(ctx, ["--help"] if args == ["--help-all"] else args)
+
+    def _format_short_help(self) -> str:
+        commands = "\n".join(f"  {name:10}{text}" for name, text in MAIN_COMMANDS.items())
+        more = "`ringrift COMMAND --help` explains a command.\n`ringrift --help-all` lists all commands and options."
+        return f"Usage: ringrift COMMAND [OPTIONS]\n\n{fill(self.help or '', 79)}\n\n{commands}\n\n{more}"
 
     def add_node_commands(self) -> None:
         """Add the commands of `ringrift-p2p`, and that program itself as `run-node`."""

@@ -92,6 +92,7 @@ def ringrift_p2p(
     ] = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print events as JSON, one object per line.")] = False,
     stopped_at: Annotated[float | None, typer.Option(hidden=True, help="When `up` will stop this node.")] = None,
+    test_newest: Annotated[bool, typer.Option("--test-newest", hidden=True, help="For `up --until-tested`.")] = False,
     version: VersionOption = False,  # noqa: ARG001 - its callback prints it
 ) -> None:
     """Run a RingRift node until SIGTERM or Ctrl-C, or one of the commands below."""
@@ -120,7 +121,7 @@ def ringrift_p2p(
     loaded = load_cli_settings(config, profile, assignments or [], overrides, games, node_conf)
     for warning in loaded.remarks:
         typer.echo(f"note: {warning}", err=True)
-    options = NodeRunOptions(must_listen=True, stopped_at=stopped_at)
+    options = NodeRunOptions(must_listen=True, stopped_at=stopped_at, tests_newest=test_newest)
     raise typer.Exit(run_foreground_node(loaded, options, plain=True, as_json=as_json))
 
 

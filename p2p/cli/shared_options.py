@@ -1,7 +1,6 @@
 """Options that several commands share, and the code that parses and applies them."""
 
 import gc
-import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -10,10 +9,9 @@ from typing import Annotated
 
 import typer
 
-from ringrift_core.errors import RingriftError
+from ringrift_core.durations import parse_duration_s
+from ringrift_core.errors import InvalidArgumentError, RingriftError
 
-DURATION_PATTERN = re.compile(r"(?:(\d{1,5})d)?(?:(\d{1,5})h)?(?:(\d{1,5})m)?(?:(\d{1,6})s)?", re.ASCII)
-UNITS_S = (86_400, 3600, 60, 1)  # seconds per unit, in the order of the pattern's groups
 EveryOption = Annotated[
     float | None, typer.Option(min=1, help="Repeat every N seconds until stopped, even after errors.")
 ]
@@ -43,6 +41,9 @@ ProfileOption = Annotated[
 SetOption = Annotated[
     list[str] | None,
     typer.Option("--set", metavar="PATH=VALUE", help="Change a setting, such as node.cores=4 (repeatable)."),
+]
+UntilTestedOption = Annotated[
+    bool, typer.Option("--until-tested", help="Test the newest net of every game now, and stop when all have a result.")
 ]
 NodeConfOption = Annotated[
     Path | None,
@@ -106,13 +107,11 @@ def parse_peers_option(text: str) -> tuple[str, ...]:
 
 
 def parse_duration(text: str) -> float:
-    """Parse a duration such as 90m, 2h or 1h30m into seconds. Raises BadParameter if it is invalid or zero."""
-    match = DURATION_PATTERN.fullmatch(text)
-    counts = zip(match.groups(), UNITS_S, strict=True) if match else ()
-    seconds = sum(int(count or 0) * unit_s for count, unit_s in counts)
-    if not seconds:
-        raise typer.BadParameter(f"{text[:40]!r} is not a duration; use a value such as 90m, 2h or 1h30m")
-    return float(seconds)
+    """Parse an option's duration into seconds. Raises BadParameter if it is invalid or zero."""
+    try:
+        return parse_duration_s(text)
+    except InvalidArgumentError as error:
+        raise typer.BadParameter(str(error)) from None
 
 
 def run_once_or_every(every_s: float | None, work: Callable[[], None]) -> None:

@@ -199,7 +199,7 @@ def _fetch_node_schedule(node: object) -> NodeScoreAndPlan:
     for schedule in RemoteNodeSelector().rank_nodes():
         if node_id in {None, schedule.node_id}:
             return schedule
-    raise InvalidArgumentError(f"unknown node {node_id}; `ringrift-p2p nodes` lists them")
+    raise InvalidArgumentError(f"unknown node {node_id}; `ringrift nodes` lists them")
 
 
 def _fetch_gauntlet_verdict(candidate: str) -> PromotionResult | None:

@@ -1,4 +1,4 @@
-// The lower part of Overview: recent incidents, and when each recurring duty last succeeded.
+// Recent incidents for Overview, and for Machines when each recurring duty last succeeded.
 import { useAnswer } from './node.js';
 import { Ago, html } from './parts.js';
 import { capital, isKnown, num } from './words.js';
@@ -31,7 +31,7 @@ function listIncidents(events) {
 /** The list is folded, because the incidents that are still open are already shown as problems. */
 export function RecentIncidents({ status }) {
   const incidents = useAnswer(`events?types=${INCIDENT_TYPES}&weight=outcome,trouble&newest=1&limit=${EVENTS_MAX}`, 30);
-  const rows = [...listRollbacks(status), ...listIncidents(incidents.data?.events ?? [])].sort((a, b) => a.at - b.at).reverse();
+  const rows = [...listRollbacks(status), ...listIncidents(incidents.data?.events.filter(({ type }) => INCIDENT_TYPES.includes(type)) ?? [])].sort((a, b) => a.at - b.at).reverse();
   if (rows.length === 0) return null;
   return html`<details class="panel pad incidents">
     <summary>Recent incidents (${rows.length})</summary>
@@ -50,7 +50,7 @@ export function Duties({ status }) {
   const duties = groups.map((group) => group.find(isBroken)
     ?? group.reduce((a, b) => ((b.last_success_at ?? 0) > (a.last_success_at ?? 0) ? b : a)));
   if (duties.length === 0) return null;
-  return html`<section class="panel pad">
+  return html`<section class="panel pad lower">
     <div class="head"><h2>Recurring duties</h2><span class="t f">last success, as known to ${status.node_id}</span></div>
     <dl class="duties">${duties.map((duty) => html`<div key=${duty.name}>
       <dt class="t f">${capital(duty.title || duty.name)}</dt>

@@ -2,7 +2,7 @@
 import { now } from './node.js';
 import { html, useWidth } from './parts.js';
 import { Level, Plot, through, ticks } from './plot.js';
-import { clock, isKnown, modelName, netRating, num, percent, span } from './words.js';
+import { clock, isKnown, modelName, netName, netRating, num, percent, span } from './words.js';
 
 const HEURISTIC_ELO = 1200; // on the old scale
 const LEAST_S = 600; // that the Elo chart covers
@@ -14,6 +14,12 @@ export const Diamond = ({ x, y }) => html`<path d="M${x} ${y - 4.5}l4.5 4.5-4.5 
 export const referencePlayer = (game) => (isKnown(game.bundled_elo) ? { name: 'bundled net', elo: game.bundled_elo }
   : { name: 'heuristic', elo: HEURISTIC_ELO });
 
+/** The built-in players that a net from scratch passes on its way to the bundled net. */
+export function knownOpponents({ champion, opponent_elos: elos = {} }) {
+  const isBehind = champion?.vs_bundled?.games && champion.vs_bundled.high < champion.vs_bundled.even_share;
+  return isBehind ? Object.entries(elos).map(([name, elo]) => ({ name: name.replace('level:', ''), elo })) : [];
+}
+
 const ratedPoint = (net, x, what) => ({ x, y: net.elo, low: net.elo - (net.elo_margin ?? 0),
   high: net.elo + (net.elo_margin ?? 0), text: `${modelName(net)} · ${netRating(net)} Elo · ${what}` });
 
@@ -21,7 +27,7 @@ const ratedPoint = (net, x, what) => ({ x, y: net.elo, low: net.elo - (net.elo_m
  * Champions as steps with their 95 %, candidates that did not pass as hollow rings, the next verdict as a band.
  * All boards get the same `heightElo`, so that 20 Elo look like 20 Elo. With an infinite `sinceS` it fits all nets.
  */
-export function EloChart({ game, reference, reigns, failed, next, sinceS, heightElo, empty, height = 176 }) {
+export function EloChart({ game, reference, opponents = [], reigns, failed, next, sinceS, heightElo, empty, height = 176 }) {
   const end = now();
   const shown = reigns.filter((it) => (it.until ?? end) > end - sinceS);
   const rejected = failed.filter((it) => it.at > end - sinceS && isKnown(it.elo));
@@ -35,11 +41,12 @@ export function EloChart({ game, reference, reigns, failed, next, sinceS, height
     ...rejected.map((it) => ratedPoint(it, it.at, 'did not pass')),
   ].sort((a, b) => a.x - b.x);
   const label = `Elo of ${game} in the last ${span(end - from)}: ${shown
-    .map((it) => `v${it.version} ${netRating(it)} from ${clock(it.from)}`)
+    .map((it) => `${netName(it)} ${netRating(it)} from ${clock(it.from)}`)
     .join('; ')}. ${num(failed.filter((net) => net.at > end - sinceS).length)} candidates did not pass.`;
   const draw = ({ x, y, top, bottom, right }) => html`
     <${Level} value=${reference.elo} name=${reference.name} y=${y} right=${right}
       isRight=${points[0].y > reference.elo} />
+    ${isAll && opponents.map(({ name, elo }) => html`<${Level} value=${elo} name=${name} y=${y} right=${right} isRight />`)}
     <path d="M${x(end)} ${top}V${bottom}" class="now" />
     ${next && html`<rect x=${x(end + next.from)} y=${top} height=${bottom - top} rx="2" class="ahead"
       width=${Math.max(5, x(end + next.until) - x(end + next.from))} />`}
@@ -53,7 +60,7 @@ export function EloChart({ game, reference, reigns, failed, next, sinceS, height
       d=${shown.map((it, index) => `${index ? 'V' : `M${x(it.from)} `}${y(it.elo)}H${x(it.until ?? end)}`).join('')} />
     ${shown.map((it) => html`<${Diamond} x=${x(it.from)} y=${y(it.elo)} />`)}`;
   return html`<${Plot} points=${points} whole=${[from, from + 1.125 * lengthS]} label=${label} draw=${draw}
-    also=${isAll ? [reference.elo] : []} tall=${heightElo} height=${height} />`;
+    also=${isAll ? [reference, ...opponents].map(({ elo }) => elo) : []} tall=${heightElo} height=${height} />`;
 }
 
 /** The Elo between the lowest and the highest value of a board, with their margins. */

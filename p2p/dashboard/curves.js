@@ -17,9 +17,10 @@ const sampled = (samples, name, text) => samples
   .map((it) => ({ ...it, text: `${clock(it.x)} · ${text(it.y)}` }));
 
 /** One chart: a `line` of samples, and `marks` for finished jobs. */
-function Curve({ title, empty, line, marks = [], whole, level, valueText, latestText = valueText, also = [] }) {
+function Curve({ title, empty, line, marks = [], whole, level, valueText, latestText = valueText, also = [], showsLineEnd = false }) {
   const points = [...line, ...marks].sort((a, b) => a.x - b.x);
-  const latest = points.length > 0 ? latestText(points.at(-1).y) : '';
+  const shown = showsLineEnd && line.length > 0 ? line : points;
+  const latest = points.length > 0 ? latestText(shown.at(-1).y) : '';
   const draw = (scale) => html`
     ${level && html`<${Level} ...${level} ...${scale} />`}
     <path d=${through(line, scale)} class="line" />
@@ -58,7 +59,7 @@ function Charts({ games, curves: { samples, trainings, gauntlets, heuristic_need
       marks=${earlier} latestText=${num} line=${games.at(-1)?.games ? sampled(games, 'games', (it) => `${num(it)} games`) : []} />
     <${Curve} title="Games per hour" empty="Not measured yet" whole=${whole} valueText=${SHORT.format} also=${[0]}
       line=${sampled(samples, 'games_per_h', (it) => `${num(it)} games per hour`)} />
-    <${Curve} title="Training loss" empty="Appears when training starts" whole=${whole} marks=${losses}
+    <${Curve} title="Training loss" empty="Appears when training starts" whole=${whole} marks=${losses} showsLineEnd
       valueText=${(it) => it.toFixed(2)} line=${sampled(samples, 'loss', (it) => `loss ${it.toFixed(3)}`)} />
     <${Curve} title="Wins vs heuristic" empty="Appears when a net is tested" whole=${whole} marks=${results}
       valueText=${percent} level=${isKnown(needed) && { value: needed, name: 'needed' }}

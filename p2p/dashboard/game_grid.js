@@ -33,7 +33,7 @@ function WinRateCurve({ game, range: [lowest, highest], start, end }) {
 
 const interval = (result) => (result.games ? `${num(100 * result.low)}–${percent(result.high)}` : 'bundled net');
 
-export const Trend = ({ game }) => html`<span class="t trend ${game.trend}">${capital(game.trend_text)}</span>`;
+export const Trend = ({ game }) => game.trend !== 'unclear' && html`<span class="t trend ${game.trend}">${capital(game.trend_text)}</span>`;
 
 /** The verdict on a game's period, its new champions and its cost. */
 export function Outcome({ game, showsStart = false }) {
@@ -48,22 +48,34 @@ export function Outcome({ game, showsStart = false }) {
   ${figures && html`<p class="t s game-gains">${figures}</p>`}`;
 }
 
-function GameCell({ game, activity, ...scale }) {
-  const { then, now } = game;
+/** How far a game has come towards its next test. */
+function Progress({ game }) {
+  const share = game.test_share;
+  if (!isKnown(share)) return null;
+  return html`<span class="test-progress" role="img" aria-label="${percent(share)} of the way to the next test">
+    <i style=${{ width: `${100 * share}%` }}></i></span>`;
+}
+
+function GameCell({ game, ...scale }) {
+  const { then, now, step_text: step } = game;
   const hasMoved = then && now && (then.games !== now.games || then.wins !== now.wins);
-  return html`<a class="panel game-cell ${game.change}" href="#overview/${game.game}">
-    <h3>${game.game}</h3><${Trend} game=${game} />
-    ${now ? html`<p class="win-rate">
+  const hasResult = now && game.is_tested !== false;
+  const isWorking = step && !['waiting', 'paused'].includes(step);
+  return html`<a class="panel game-cell ${game.change} ${isWorking ? 'working' : ''}" href="#overview/${game.game}">
+    <h3>${game.game}</h3>
+    ${game.trend === 'unclear' ? html`<span class="t trend step">${capital(step ?? '')}</span>` : html`<${Trend} game=${game} />`}
+    ${hasResult ? html`<p class="win-rate">
           ${hasMoved && html`<span class="s" title=${interval(then)}>${percent(then.share)} → </span>`}<strong>${percent(now.share)}</strong>
           <span class="t f">${interval(now)}</span>
         </p>
         <${WinRateCurve} game=${game} ...${scale} />`
-      : html`<p class="t s game-activity">${activity}</p>`}
+      : html`<p class="t s game-activity">${isKnown(game.test_share) && `${percent(game.test_share)} of the way to its ${game.is_tested ? 'next ' : ''}test`}</p>`}
     <${Outcome} game=${game} />
+    <${Progress} game=${game} />
   </a>`;
 }
 
-export function GameGrid({ summary, status }) {
+export function GameGrid({ summary }) {
   const { games } = summary;
   const boards = BOARDS.filter((board) => games.some(({ game }) => game.startsWith(`${board}_`)));
   const players = PLAYERS.filter((count) => games.some(({ game }) => game.endsWith(`_${count}p`)));
@@ -72,11 +84,11 @@ export function GameGrid({ summary, status }) {
   const cell = (name) => {
     const game = games.find((row) => row.game === name);
     if (!game) return html`<p key=${name} class="t f untrained">${name} is not trained</p>`;
-    const activity = status.games.find((row) => row.game === name)?.step?.text;
-    return html`<${GameCell} key=${name} game=${game} activity=${activity} ...${scale} />`;
+    return html`<${GameCell} key=${name} game=${game} ...${scale} />`;
   };
-  return html`<div class="head grid-head"><h2>Wins against the bundled net</h2>
-      <span class="t f">Then → now, with the 95% interval. An equal net (dashed) wins 50%, 33% or 25% with 2, 3 or 4 players.</span></div>
+  const hasResults = games.some((game) => game.now && game.is_tested !== false);
+  return html`<div class="head grid-head"><h2>${hasResults ? 'Wins against the bundled net' : 'Games'}</h2>
+      ${hasResults && html`<span class="t f">Then → now, with the 95% interval. An equal net (dashed) wins 50%, 33% or 25% with 2, 3 or 4 players.</span>`}</div>
     <div class="game-grid" style=${{ '--players': String(players.length) }}>
       ${boards.flatMap((board) => players.map((count) => cell(`${board}_${count}p`)))}
     </div>

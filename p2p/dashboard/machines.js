@@ -1,5 +1,6 @@
 // Who plays less than it should, and why? Machines that are running as expected are one line.
 import { useEffect, useMemo, useRef, useState } from './vendor/hooks.mjs';
+import { Duties } from './activity.js';
 import { Act, Remedy, confirm } from './dialog.js';
 import { Money, StartingMachines, listStartingMachines } from './money.js';
 import { freshness, useAnswer } from './node.js';
@@ -315,5 +316,6 @@ export function Machines({ place, status }) {
     ${usageNote && html`<p class="t f">${usageNote}</p>`}
     <${Money} costs=${costs} efficiency=${status.data?.gpu_efficiency} />
     <${ClusterUsage} series=${usage.data?.mean} />
+    ${status.data && html`<${Duties} status=${status.data} />`}
     ${!record && html`<${AddOne} status=${status.data} isAsked=${place[1] === ADD} />`}`;
 }

@@ -11,7 +11,7 @@ import { Ago, Head, Lead, Missing, html } from './parts.js';
 import { stateAt } from './record.js';
 import { record } from './recorded.js';
 import { SearchBox, matchesQuery } from './search.js';
-import { againstBundled, capital, clock, digits, elo, isKnown, modelName, netName, netRating, num, percent, plural,
+import { againstBundled, capital, clock, digits, elo, isBundled, isKnown, modelName, netName, netRating, num, percent, plural,
   span } from './words.js';
 
 const SHOWN = 12;
@@ -88,8 +88,9 @@ function Gate({ gate, nets }) {
 }
 
 function Lineage({ net }) {
-  const answer = useAnswer(`models/${net.sha256}/lineage`, 300);
+  const answer = useAnswer(isBundled(net) ? null : `models/${net.sha256}/lineage`, 300);
   const [isWhole, showWhole] = useState(false);
+  if (isBundled(net)) return null;
   if (!answer.data) return answer.error?.status === 404 ? null : html`<${Missing} what="the lineage of this net"
     answer=${answer} />`;
   const nets = isWhole ? answer.data.nets : answer.data.nets.slice(0, PARENTS);
@@ -97,14 +98,13 @@ function Lineage({ net }) {
   return html`<section class="panel pad">
     <h2>Lineage</h2>
     <ol class="lineage">
-      ${nets.map((it, index) => html`<li key=${it.sha256}>
+      ${nets.map((it) => html`<li key=${it.sha256}>
         <a href="#models/${it.sha256}"><b>${netName(it)}</b></a> <span class="mono f">${digits(it.sha256)}</span><br />
         <span class="s">${[
           isKnown(it.steps) && `${num(it.steps)} steps`,
           isKnown(it.games) && `${num(it.games)} games`,
           isKnown(it.rows) && `${num(it.rows)} positions`,
-          isKnown(it.seed) && `seed ${it.seed}`,
-        ].filter(Boolean).join(', ') || (index ? 'no longer known' : 'not trained here')}</span><br />
+        ].filter(Boolean).join(', ') || 'not trained here'}</span><br />
         <span class="t f"><${Ago} at=${it.at}
           />${it.rules ? ` · rules ${digits(it.rules).slice(0, 9)}` : ''}</span></li>`)}
     </ol>
@@ -219,7 +219,7 @@ export function Models({ place, status, session, say }) {
   const { pace, plan } = games.find((it) => it.game === game) ?? {};
   const champion = nets.find((it) => it.role === 'champion');
   const net = named ?? champion;
-  const gate = useAnswer(net ? `models/${net.sha256}/gate` : null, 300);
+  const gate = useAnswer(net && !isBundled(net) ? `models/${net.sha256}/gate` : null, 300);
   if (!answer.data) return html`<h1 class="vh">Models</h1><${Missing} what="the nets" answer=${answer} />`;
   if (isUnlisted && !named) return html`<h1 class="vh">Models</h1><${Missing} what="this net" answer=${lookup} />`;
   const gameKeys = [...new Set([...games, ...all].map((row) => row.game))];
@@ -270,7 +270,7 @@ export function Models({ place, status, session, say }) {
     <${Strength} net=${net} champion=${games.find((row) => row.game === game)?.champion} verdict=${verdict} />
     ${net.note && html`<p class="net-note">${net.note}</p>`}
     ${old && html`<${Positions} net=${net} old=${old} />`}
-    <div class="two lower"><div class="stack"><${Gate} gate=${gate} nets=${byDigest} />
+    <div class="two lower"><div class="stack">${!isBundled(net) && html`<${Gate} gate=${gate} nets=${byDigest} />`}
     <div class="acts">
       ${champion && old?.reigns?.length > 0 && net.role === 'champion' && old.role !== 'blocked' && html`<${Act}
         request=${rollbackOf(old, champion)}>Roll back to ${netName(old)}<//>`}

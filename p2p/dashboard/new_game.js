@@ -22,7 +22,8 @@ const effortOf = (text) => (text.endsWith('s') ? { seconds: parseFloat(text) } :
 
 /** An opponent in the menu. An Elo of the old scale is left out: it would be compared with the others. */
 function opponentOption(player) {
-  const prefix = player.who.startsWith('level:') ? 'neural net at ' : '';
+  const kind = ['beginner', 'casual'].includes(player.who) ? 'rule-based ' : '';
+  const prefix = player.who.startsWith('level:') ? 'neural net at ' : kind;
   const role = player.who === 'champion' ? ' (champion)' : '';
   const parts = [`${prefix}${player.name}${role}`];
   if (player.vs_bundled?.games) parts.push(`wins ${percent(player.vs_bundled.share)} against the bundled net`);

@@ -1,8 +1,8 @@
 // What got stronger, what did it cost, and what comes next? `#overview/GAME` has the details of one game.
 import { useEffect, useState } from './vendor/hooks.mjs';
-import { Duties, RecentIncidents } from './activity.js';
+import { RecentIncidents } from './activity.js';
 import { Board } from './board.js';
-import { EloChart, eloNeeded, referencePlayer } from './charts.js';
+import { EloChart, eloNeeded, knownOpponents, referencePlayer } from './charts.js';
 import { Curves } from './curves.js';
 import { Remedy } from './dialog.js';
 import { GameGrid, Outcome, Trend } from './game_grid.js';
@@ -11,7 +11,7 @@ import { Ago, Head, Lead, Missing, Sign, html } from './parts.js';
 import { didSomething, seatNames, stateAt, useGrowing } from './record.js';
 import { record } from './recorded.js';
 import { Command, PeriodChoice, Summary } from './summary.js';
-import { againstBundled, capital, clock, isKnown, netRating, num, percent, plural } from './words.js';
+import { againstBundled, isKnown, netName, netRating, num, percent, plural } from './words.js';
 
 const STEPS = ['Games', 'Training', 'Gauntlet', 'Champion'];
 const SHOWN = 3; // troubles; the others on request
@@ -79,17 +79,6 @@ function Steps({ step }) {
 const Doing = ({ game }) => (game.step?.job ? html`<a href="#jobs/${game.step.job}">${game.step.text}</a>`
   : (game.step?.text ?? game.training));
 
-function forecast(game) {
-  if (game.paused) return !record && html`<a href="#settings">Resume it in Settings</a>`;
-  const verdict = game.milestones.find((it) => it.what === 'verdict');
-  if (!verdict) return 'No forecast yet.';
-  const { in_s_low: low, in_s_high: high, chance } = verdict;
-  const [first, last] = [low, high].map((it) => isKnown(it) && clock(now() + it));
-  const when = !first || !last ? capital(verdict.text)
-    : `Gauntlet result expected ${first === last ? `at ${last}` : `between ${first} and ${last}`}`;
-  return `${when}${isKnown(chance) ? `, ${percent(chance)} likely to pass` : ''}.`.replace(/\.\.$/, '.');
-}
-
 function strengthTitle(result) {
   if (!result) return 'No result yet';
   return result.games ? `Wins ${percent(result.share)}` : 'Bundled net';
@@ -98,7 +87,7 @@ function strengthTitle(result) {
 function strengthDetails(champion) {
   const parts = [];
   if (champion.vs_bundled?.games) parts.push(againstBundled(champion.vs_bundled));
-  if (champion.unrated_text) parts.push(`v${champion.version} ${champion.unrated_text}`);
+  if (champion.unrated_text) parts.push(`${netName(champion)} ${champion.unrated_text}`);
   if (isKnown(champion.elo)) parts.push(`Elo ${netRating(champion)}`);
   return parts.join(', ');
 }
@@ -111,20 +100,19 @@ function GameCard({ game, result, history, sinceS, heightElo }) {
     <div class="head"><h3><a href="#models/${game.game}">${game.game}</a></h3>${result && html`<${Trend} game=${result} />`}</div>
     ${champion
       ? html`<div class="big"><strong>${strengthTitle(champion.vs_bundled)}</strong>
-            <a class="f" href="#models/${champion.sha256}">v${champion.version}</a>
+            <a class="f" href="#models/${champion.sha256}">${netName(champion)}</a>
             <span class="t f"><${Ago} at=${champion.since} /></span>
             <a class="b" href="#games/new/against/${game.game}/champion"
-              aria-label="Play against ${game.game} v${champion.version}">Play</a></div>
+              aria-label="Play against ${game.game} ${netName(champion)}">Play</a></div>
           <p class="s">${strengthDetails(champion)}</p>
           ${result && html`<${Outcome} game=${result} showsStart />`}
-          <${EloChart} game=${game.game} reference=${referencePlayer(game)}
+          <${EloChart} game=${game.game} reference=${referencePlayer(game)} opponents=${knownOpponents(game)}
             ...${history} next=${next} sinceS=${sinceS} heightElo=${heightElo}
             empty=${isKnown(champion.elo) ? 'No rating in this period'
               : 'Appears when a champion is rated'} />`
       : html`<div class="big"><strong class="f">No champion yet</strong></div>`}
     ${game.step && html`<${Steps} step=${game.step} />`}
-    <p class="next"><${Doing} game=${game} /><br /><span
-      class="s">${forecast(game)}</span></p>
+    <p class="next">${game.paused && !record ? html`<a href="#settings">Resume it in Settings</a>` : html`<${Doing} game=${game} />`}</p>
   </article>`;
 }
 
@@ -187,8 +175,7 @@ const FirstMinutes = ({ games, reasonToKeepRunning }) => html`<div class="two lo
   <section class="panel pad">
     <h2>What is happening now</h2>
     ${games.map((game) => html`<div class="first"><h3>${game.game}</h3>${game.step && html`<${Steps} step=${game.step}
-      />`}<p class="next"><${Doing} game=${game} /></p>
-      <ul class="s">${game.milestones.map((it) => html`<li>${capital(it.text)}</li>`)}</ul></div>`)}
+      />`}<p class="next"><${Doing} game=${game} /></p></div>`)}
     <p>The machines play against themselves and learn from these games. Then a new net has to beat the heuristic, and the search without a net, in a gauntlet. The first net that wins becomes champion.</p>
     ${!record && html`<p class="s">${!reasonToKeepRunning ? 'You can close this page and stop the node at any time. It continues where it left off.'
       : `You can close this page, but keep this node running: ${reasonToKeepRunning}.`}</p>
@@ -208,7 +195,7 @@ function GameCards({ games, summary }) {
   const eloRanges = histories.map(({ reigns, failed }, index) => eloNeeded([
     ...reigns.filter((reign) => (reign.until ?? Infinity) > since),
     ...failed.filter((net) => net.at > since),
-    ...(since ? [] : [referencePlayer(games[index])]),
+    ...(since ? [] : [referencePlayer(games[index]), ...knownOpponents(games[index])]),
   ]));
   const heightElo = Math.max(120, 1.08 * Math.max(...eloRanges));
   const hasRatedRejects = histories.some(({ failed }) => failed.some((net) => isKnown(net.elo)));
@@ -254,25 +241,22 @@ export function Overview({ place, status, advice }) {
   if (chosenGame) return html`<${GameDetails} game=${chosenGame} summary=${summary} status=${data}>${periodChoice}<//>`;
   if (!summary && !answer.error) return html`<${Missing} what="the summary" answer=${answer} />`;
 
-  const headline = advice.data?.headline;
   const problems = listOtherProblems(advice.data, summary);
   const hasGrid = summary?.games.length > CARDS_MAX;
   const top = summary
-    ? html`<${Summary} summary=${summary} forecast=${headline?.id === 'beginning' && headline.second}
-        note=${hasGrid && html`<${ProblemsLink} count=${problems.length} />`}>${periodChoice}<//>`
+    ? html`<${Summary} summary=${summary} note=${hasGrid && html`<${ProblemsLink} count=${problems.length} />`}>${periodChoice}<//>`
     : html`<h1 class="vh">Overview</h1><${Missing} what="the summary" answer=${answer} />`;
   if (!data) return html`${top}<${Missing} what="the status" answer=${status} />`;
 
   const isFirst = data.games.every((game) => !game.champion);
-  const activity = html`<${Duties} status=${data} /><${RecentIncidents} status=${data} />`;
   return html`${top}
     ${advice.data?.hints?.map((hint) => html`<p class="s advice-hint">${hint}</p>`)}
-    ${hasGrid && html`<${GameGrid} summary=${summary} status=${data} />`}
+    ${hasGrid && html`<${GameGrid} summary=${summary} />`}
     <${Troubles} problems=${problems} more=${advice.data?.more} />
     ${isFirst && html`<${FirstMinutes} games=${hasGrid ? [] : data.games} reasonToKeepRunning=${findReasonToKeepRunning(data, summary)} />`}
     ${!isFirst && !hasGrid && html`<${GameCards} games=${data.games} summary=${summary} />`}
     ${!hasGrid && summary?.strength.command && html`<div class="t s grid-note"><p><${Command} statement=${summary.strength} /></p></div>`}
     ${!hasGrid && html`<${Curves} games=${data.games.map(({ game }) => game)} status=${data} />`}
     <div class="two lower">${!isFirst && html`<${LiveBoard} otherwise=${html`<${LatestGame} />`} />`}
-      <div class="stack">${activity}</div></div>`;
+      <div class="stack"><${RecentIncidents} status=${data} /></div></div>`;
 }

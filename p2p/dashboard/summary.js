@@ -55,10 +55,18 @@ function NextStep({ recommendation, note }) {
   </section>`;
 }
 
-/** `forecast` stands in for the details on strength until there is a champion. `children` choose the period. */
-export function Summary({ summary, forecast, note, children }) {
+const plain = (text) => text.replaceAll(' %', '%');
+
+/** Until a net has been tested, the progress is the headline. `children` choose the period. */
+export function Summary({ summary, note, children }) {
+  const { strength, progress, cost } = summary;
+  const lead = progress && summary.games.every((game) => !game.is_tested) ? progress : strength;
+  const hasCost = cost.stage !== 'none' || cost.dollars !== 0;
   return html`<div class="summary-lead">
-      <${Lead} text=${summary.strength.text} second=${summary.strength.detail.replaceAll(' %', '%') || forecast} />${children}
+      <${Lead} text=${lead.text} second=${plain(lead.detail)} />${children}
     </div>
-    <div class="answers"><${Cost} cost=${summary.cost} /><${NextStep} recommendation=${summary.recommendation} note=${note} /></div>`;
+    ${progress && (lead !== progress || progress.command) && html`<p class="s summary-progress">${lead !== progress
+      && `${progress.text} ${progress.detail}`} <${Command} statement=${progress} /></p>`}
+    <div class="answers ${hasCost ? 'with-cost' : ''}">${hasCost && html`<${Cost} cost=${cost} />`}<${NextStep}
+      recommendation=${summary.recommendation} note=${note} /></div>`;
 }

@@ -41,9 +41,13 @@ export const listed = (texts) =>
 /** The digits of a digest by which people tell nets apart. */
 export const digits = (sha256) => (sha256 ?? '').slice(0, 12).replace(/(.{4})(?=.)/g, '$1\u00a0');
 
-/** "v14", or the digest of a net without a number. */
-export const netName = (net) => (isKnown(net?.version) ? `v${net.version}` : digits(net?.sha256).slice(0, 9)
-  || 'unknown');
+export const isBundled = (net) => net?.vs_bundled?.games === 0;
+
+/** "v14", the name of a bundled net, or the digest of a net without a number. */
+export function netName(net) {
+  if (isBundled(net)) return net.vs_bundled.opponent;
+  return isKnown(net?.version) ? `v${net.version}` : digits(net?.sha256).slice(0, 9) || 'unknown';
+}
 
 /** For rows of /models, whose `name` is one that a user gave. */
 export const modelName = (net) => net?.name || netName(net);

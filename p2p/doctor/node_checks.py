@@ -123,7 +123,7 @@ def check_running_node(facts: RunningNodeFacts | None) -> Condition:
     if facts.waits:
         advice = (
             "start the other nodes, or fix the problem above; if it can never join that cluster, run: "
-            "ringrift-p2p voters forget-id"
+            "ringrift voters forget-id"
         )
         return warn("node", f"{name} is not in a cluster yet: it is waiting {facts.waits}", advice)
     if facts.health == "halted":
@@ -216,7 +216,7 @@ def check_peers(facts: Sequence[PeerFacts], own: str = "") -> list[Condition]:
         text = "; ".join(f"{', '.join(addresses)} in {cluster}" for cluster, addresses in clusters.items())
         advice = (
             "clusters are never merged: remove one cluster's nodes from the peers; if a node has adopted a "
-            "cluster id but not joined yet, run `ringrift-p2p voters forget-id` on that node"
+            "cluster id but not joined yet, run `ringrift voters forget-id` on that node"
         )
         results.append(fail("clusters", text, advice))
     return results

@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from managers.files.data_folders import local_node_name
 from ringrift_core.config.environment import PORT_MAX, ConfigError
 from ringrift_core.config.node_section import NodeSettings
 
@@ -107,12 +108,12 @@ def plan_nodes(
     cores_each, spare_cores = divmod(cores, nodes)
     return tuple(
         NodeLaunchPlan(
-            name=f"node-{number + 1}",
+            name=local_node_name(number + 1),
             host=host,
             port=port,
             cores=cores_each + (number < spare_cores),
             cores_of_all=cores,
-            folder=folder / f"node-{number + 1}",
+            folder=folder / local_node_name(number + 1),
             peers=peers,
             token_file=folder / TOKEN_NAME,
             metrics_port=0 if number else node.metrics_port,

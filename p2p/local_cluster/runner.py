@@ -18,7 +18,7 @@ from typing import Protocol
 import numpy as np
 
 from managers.events.records import ActivityLine
-from managers.report.learning.champion_strength import RatingWait, describe_champions
+from managers.report.learning.champion_strength import FinalTestWait, RatingWait
 from managers.runtime.every import every
 from managers.runtime.service import Beat, RestartBudget, Service, ServiceState, ServiceStatus
 from managers.runtime.supervisor import Supervisor
@@ -81,6 +81,7 @@ class LocalClusterSpec:
     trust: ssl.SSLContext | None = None  # verifies the certificate of the nodes; None: plain HTTP
     # Whether `games` was chosen explicitly. If not, the cluster may train other games from an earlier start.
     names_games: bool = True
+    until_tested: bool = False  # stop once the nets that are untested at the start have their results
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,6 +111,8 @@ class LocalCluster:
         self._began = time.monotonic()
         self._kill_now = asyncio.Event()
         self._reached = asyncio.Event()
+        self._tested = asyncio.Event()
+        self._test_wait: FinalTestWait | None = None
         self._all_failed = asyncio.Event()
         self._has_started = False
         self._rating_wait: RatingWait | None = None  # begins when every node has the champions
@@ -128,12 +131,13 @@ class LocalCluster:
         services = list(self._build_services())
         rng = np.random.default_rng()
         async with Supervisor(services, rng, on_change=self._report_node_failures) as self._supervisor:
-            await self._wait_for_any_event(stop.requested, self._reached, self._all_failed, minutes=self._spec.minutes)
+            ends = (stop.requested, self._reached, self._tested, self._all_failed)
+            await self._wait_for_any_event(*ends, minutes=self._spec.minutes)
             if self._rating_wait is not None:  # the champions are installed, which counts even without a rating
                 self._reached.set()
             snapshot = self._installed_snapshot or self.build_snapshot()
             if self._spec.stays and self._reached.is_set() and not stop.requested.is_set():
-                self._announce_champions(snapshot)
+                self._display.show_message(self._champion_ready_text(snapshot))
                 await self._wait_for_any_event(stop.requested, self._all_failed)
                 snapshot = self.build_snapshot()
             reached = self._reached.is_set()
@@ -206,6 +210,8 @@ class LocalCluster:
             for outcome in self._outcomes.filter_new(snapshot.leader_status):
                 self._display.show_outcome(outcome)
             self._display.show_status(snapshot)
+            if self._spec.until_tested and self._has_started:
+                self._check_tests(snapshot)
             if self._spec.until_champion and self._has_started:
                 self._check_goal(snapshot)
 
@@ -229,11 +235,12 @@ class LocalCluster:
         if self._rating_wait.is_over(status):
             self._reached.set()
 
-    def _announce_champions(self, snapshot: LocalClusterSnapshot) -> None:
-        if (status := snapshot.leader_status) is not None:
-            for line in describe_champions(status):
-                self._display.show_message(line)
-        self._display.show_message(self._champion_ready_text(snapshot))
+    def _check_tests(self, snapshot: LocalClusterSnapshot) -> None:
+        status = snapshot.leader_status
+        if status is not None and status.role == "leader":
+            self._test_wait = self._test_wait or FinalTestWait(status)
+            if self._test_wait.is_over(status):
+                self._tested.set()
 
     def _champion_ready_text(self, snapshot: LocalClusterSnapshot) -> str:
         address = f"{self._spec.plans[0].url}/dashboard#games/new/against/{snapshot.games[0]}/champion"
@@ -253,6 +260,8 @@ class LocalCluster:
             return "all nodes have failed too many times; stopping"
         if self._reached.is_set():
             return "every node has installed the champions; stopping"
+        if self._tested.is_set():
+            return "the newest nets have been tested; stopping"
         missing = "; ".join(describe_missing_champions(snapshot)) if self._spec.until_champion else ""
         return f"{self._spec.minutes:g} minutes have passed{f', but {missing}' if missing else ''}; stopping"
 

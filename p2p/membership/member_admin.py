@@ -227,7 +227,7 @@ class MemberAdmin:
         return [text] if files else []
 
     async def _send_pause_request(self, node: str, request: SetPausedRequest) -> MemberActionProgress:
-        local_command = f"ringrift-p2p nodes {'pause' if request.paused else 'resume'} {node}"
+        local_command = f"ringrift nodes {'pause' if request.paused else 'resume'} {node}"
         try:
             content = await self._post_once_proven(node, request.model_dump_json().encode())
         except CallError as error:

@@ -28,7 +28,7 @@ from ringrift_core.storage import exists, make_writable_folder
 
 FOLDER_CHECK_S = 10.0
 NEEDS_RUNNING_NODE = (
-    "belongs to a node in a multi-node cluster; this action needs a running node: start it (ringrift-p2p), then "
+    "belongs to a node in a multi-node cluster; this action needs a running node: start it (ringrift run-node), then "
     "try again"
 )
 
@@ -108,7 +108,7 @@ def detect_consensus_mode(folder: NodeFolder, facts: Mapping[str, object]) -> Co
     """
     if (folder.log / RECOVERED).exists() and not folder.group.exists():
         raise StorageError(
-            f"{folder.root} has an unfinished recovery; complete it with: ringrift-p2p voters recover --data-dir "
+            f"{folder.root} has an unfinished recovery; complete it with: ringrift voters recover --data-dir "
             f"{folder.root}"
         )
     if has_raft_log(folder):

@@ -17,7 +17,7 @@ from typing import TypeVar
 
 from managers.local_node import LocalNode
 from managers.pipeline import EVERYTHING, Pipeline
-from managers.report.learning.champion_strength import RatingWait, describe_champions
+from managers.report.learning.champion_strength import FinalTestWait, RatingWait, describe_champions
 from managers.report.status_cache import StatusCache
 from managers.state.commands import Join, RequestFinalTests
 from managers.state.ports import JobProcess
@@ -53,6 +53,7 @@ INSTALL_CHECKS_MAX = 60
 RATING_CHECK_S = 1.0  # the time between two checks whether the last champion is rated
 NO_PORTS = {"port": 0, "metrics_port": 0, "health_port": 0}  # only the Unix socket is open
 FINAL_TESTS_SHARE = 0.1  # the newest nets are tested when this share of a timed run is left
+FINAL_TESTS_RETRY_S = 5.0
 
 logger = logging.getLogger(__name__)
 
@@ -67,6 +68,8 @@ class NodeRunOptions:
     # Runs beside the node, which stops when it returns. It must return after a stop signal, but may finish work first.
     companion: Callable[[Node, ShutdownState, NodeDisplay], Coroutine[None, None, None]] | None = None
     stopped_at: float | None = None  # the unix time at which another process will stop the node
+    tests_newest: bool = False  # request the final tests at the start
+    until_tested: bool = False  # stop when the nets that are untested at the start have their results
 
     @property
     def seconds_left(self) -> float | None:
@@ -153,7 +156,6 @@ async def _run_until_stopped(
                     remaining_limits = limits.after(time.monotonic() - started_at)
                     restart = await serve_until_stopped(server, remaining_limits, stop)
                     if limits.champions is not None and not restart:
-                        display.show_status(server.board.status)  # a live display leaves its last status on screen
                         for line in describe_champions(server.board.status):
                             display.show_message(line)
 
@@ -204,6 +206,10 @@ async def _wait_for_stop(server: NodeHttpServer, limits: NodeRunOptions, stop: S
         stop_causes.append(_wait_for_rated_champions(node.local, server.board, limits.champions))
     if (seconds_left := limits.seconds_left) is not None:
         stop_causes.append(_request_final_tests(node.local, seconds_left))
+    if limits.tests_newest:
+        stop_causes.append(_request_final_tests(node.local, 0.0))
+    if limits.until_tested:
+        stop_causes.append(_wait_until_over(FinalTestWait(server.board.status), server.board))
     tasks = [asyncio.ensure_future(cause) for cause in stop_causes]
     address_change = asyncio.ensure_future(node.addresses.moved.wait())
     try:
@@ -221,11 +227,13 @@ async def _wait_for_stop(server: NodeHttpServer, limits: NodeRunOptions, stop: S
 async def _request_final_tests(node: LocalNode, seconds_left: float) -> None:
     """Have the newest nets tested shortly before a timed run ends. Never returns, since that would stop the node."""
     await asyncio.sleep((1 - FINAL_TESTS_SHARE) * seconds_left)
-    if node.state.schema_version >= RequestFinalTests.SINCE and not node.state.is_guest(node.name):
+    while node.state.schema_version >= RequestFinalTests.SINCE and not node.state.is_guest(node.name):
         try:
             await node.write(RequestFinalTests())
+            break
         except RingriftError as error:
-            logger.warning("could not request the final tests: %s", error)
+            logger.warning("could not request the final tests, and will try again: %s", error)
+            await asyncio.sleep(FINAL_TESTS_RETRY_S)
     await asyncio.Future()
 
 
@@ -233,11 +241,14 @@ async def _wait_for_rated_champions(node: LocalNode, board: StatusCache, champio
     """Wait until the goal of champions is reached, and then for their ratings unless something blocks those."""
     await _wait_for_champion_goal(node, champions)
     await board.refresh()
-    wait = RatingWait(board.status)
+    await _wait_until_over(RatingWait(board.status), board)
+    await _wait_for_champion_goal(node, champions)  # a champion that was promoted meanwhile must be installed too
+
+
+async def _wait_until_over(wait: RatingWait | FinalTestWait, board: StatusCache) -> None:
     while not wait.is_over(board.status):
         await asyncio.sleep(RATING_CHECK_S)
         await board.refresh(RATING_CHECK_S)
-    await _wait_for_champion_goal(node, champions)  # a champion that was promoted meanwhile must be installed too
 
 
 async def _wait_for_champion_goal(node: LocalNode, champions: int) -> None:

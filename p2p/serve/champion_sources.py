@@ -14,9 +14,15 @@ import aiohttp
 from pydantic import ValidationError
 from yarl import URL
 
+from managers.deciders.audit.valid_ratings import with_valid_ratings
+from managers.files.data_folders import is_backup, resolve_data_dir
 from managers.machine.node_folder import NodeFolder
+from managers.serving.champion_ratings import recent_champion_ratings
 from managers.serving.move_workers import ChampionCheckpoint
+from managers.state.cluster_state import ClusterState
 from p2p.auth.token_credentials import CLUSTER_VARIABLE, Credentials
+from p2p.backup.header import STATE
+from p2p.backup.verify import read_backup_state
 from p2p.node.settings_sync import load_last_start_settings
 from p2p.serve.champion_cache import read_champion_file
 from p2p.transport.client.failure_reasons import describe_request_error
@@ -140,11 +146,12 @@ class _HashedFile(NamedTuple):
 
 
 class FolderChampionSource:
-    """A folder with files such as `canonical_hex8_2p.pth`, or the data folder of a node."""
+    """A folder with files such as `canonical_hex8_2p.pth`, or a data folder: of a node, of `up`, or a backup."""
 
     def __init__(self, folder: Path) -> None:
         self.name = str(folder)
-        self._folder = NodeFolder(folder)
+        self._root = folder
+        self._backup: tuple[Stamp, ClusterState] | None = None  # the state that was read last
         self._files: dict[str, _HashedFile] = {}  # by game
         self._ratings_error = ""  # the latest, so that it is logged once
 
@@ -165,17 +172,35 @@ class FolderChampionSource:
             raise ChampionUpdateError(str(error), "Replace the file with a net that this user can read.") from error
 
     def _scan(self) -> ChampionListing:
-        if not self._folder.root.is_dir():
+        if not self._root.is_dir():
             raise StorageError("the folder does not exist")
-        paths = {str(key): path for key in CONFIG_KEYS if (path := self._find_champion_file(key)) is not None}
-        self._files = {game: self._hash_if_changed(game, path) for game, path in paths.items()}
-        digests = {game: file.sha256 for game, file in self._files.items()}
+        folder = NodeFolder(resolve_data_dir(self._root))  # each time, because `up` may start there later
+        if is_backup(folder.root):
+            return self._scan_backup(folder)
+        paths = {str(key): path for key in CONFIG_KEYS if (path := _find_champion_file(folder, key)) is not None}
+        digests = self._hash_files(paths)
 
         # This file is optional, because the server may be allowed to read only the nets.
-        settings_path = self._folder.started_settings
+        settings_path = folder.started_settings
         last_start = load_last_start_settings(settings_path) if os.access(settings_path, os.R_OK) else None
         cluster_id = None if last_start is None else last_start.cluster_id
         return ChampionListing(cluster_id, digests, self._read_ratings())
+
+    def _scan_backup(self, folder: NodeFolder) -> ChampionListing:
+        """List the champions that the state of a backup names; it has no canonical files."""
+        stamp = _read_stamp(folder.root / STATE)
+        if self._backup is None or self._backup[0] != stamp:
+            self._backup = stamp, with_valid_ratings(read_backup_state(folder.root))
+        state = self._backup[1]
+        champions = {game: learner.champion for game, learner in state.learners.items() if learner.champion}
+        digests = self._hash_files({game: folder.net(sha256) for game, sha256 in champions.items()})
+        if damaged := [game for game, sha256 in digests.items() if sha256 != champions[game]]:
+            raise StorageError(f"the backup's champion of {damaged[0]} is damaged or unreadable")
+        return ChampionListing(state.cluster_id or None, digests, recent_champion_ratings(state.learners.values()))
+
+    def _hash_files(self, paths: Mapping[str, Path]) -> dict[str, str]:
+        self._files = {game: self._hash_if_changed(game, path) for game, path in paths.items()}
+        return {game: file.sha256 for game, file in self._files.items()}
 
     def _read_ratings(self) -> dict[str, PlayerRating]:
         """Read the ratings files beside the nets. An unusable one is only logged, so that new champions still load."""
@@ -191,25 +216,26 @@ class FolderChampionSource:
         self._ratings_error = problem
         return ratings
 
-    def _find_champion_file(self, key: ConfigKey) -> Path | None:
-        top_level_path = ModelFiles(self._folder.root).canonical_path(key)
-        paths = (
-            top_level_path,
-            top_level_path.with_suffix(".safetensors"),
-            ModelFiles(self._folder.models).canonical_path(key),
-        )
-        return next((path for path in paths if path.exists()), None)
-
     def _hash_if_changed(self, game: str, path: Path) -> _HashedFile:
-        status = path.stat()
+        stamp = _read_stamp(path)
         previous = self._files.get(game)
-        stamp = status.st_ino, status.st_size, status.st_ctime_ns
         if previous is not None and previous.stamp == stamp and previous.sha256:
             return previous
         try:
             return _HashedFile(path, stamp, read_champion_file(game, path).sha256)
         except StorageError:  # one unreadable file must not hold up the other games
             return _HashedFile(path, stamp, sha256="")
+
+
+def _find_champion_file(folder: NodeFolder, key: ConfigKey) -> Path | None:
+    top_level_path = ModelFiles(folder.root).canonical_path(key)
+    paths = (top_level_path, top_level_path.with_suffix(".safetensors"), ModelFiles(folder.models).canonical_path(key))
+    return next((path for path in paths if path.exists()), None)
+
+
+def _read_stamp(path: Path) -> Stamp:
+    status = path.stat()
+    return status.st_ino, status.st_size, status.st_ctime_ns
 
 
 def _extract_rating(champion: ServedPlayer) -> PlayerRating:

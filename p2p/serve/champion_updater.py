@@ -6,9 +6,9 @@ champions, as after a restore: a node that has lost its data must not replace th
 
 import logging
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
-from managers.runtime.condition import ConditionType
+from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.duties import DutyRegistry, DutySpec
 from managers.state.ports import BusyError
 from p2p.serve.champion_cache import ChampionCache
@@ -41,6 +41,7 @@ class ChampionUpdater:
         self._duty = duties.register(FOLLOWING, DEADLINE_S)
         self._refused: dict[str, tuple[str, float, str]] = {}  # by game: digest, time of the next attempt, cause
         self.problem = ""  # why the latest attempt has failed, and the remedy
+        self._has_listed = False
 
     async def refresh(self) -> None:
         """Load the champions that have changed. A source that fails is tried last from then on."""
@@ -71,6 +72,16 @@ class ChampionUpdater:
         if problem != self.problem:
             logger.warning("%s", problem or "the champions are up to date again")
         self.problem = problem
+        self._has_listed = True
+
+    def conditions(self) -> Iterator[Condition]:
+        """Report sources that work but have no champion, such as a mistyped folder."""
+        if self._has_listed and not self._champions.digests and not self.problem:
+            yield Condition(
+                type=ConditionType.NO_CHAMPION,
+                message=f"There is no champion in {self._sources[0].name} yet, so the bundled nets are playing.",
+                remedy="Wait for its first promotion, or check --follow.",
+            )
 
     async def _update_from_source(self, source: ChampionUpstream) -> list[ChampionUpdateError]:
         """Update each game from a source, and return what has failed."""
@@ -83,7 +94,7 @@ class ChampionUpdater:
             return [error]
 
         if listing.is_stale:
-            remedy = "Run `ringrift-p2p doctor` on that node, or list more nodes in --follow."
+            remedy = "Run `ringrift doctor` on that node, or list more nodes in --follow."
             message = "it is cut off from its cluster, so its champions may be out of date"
             errors.append(ChampionUpdateError(message, remedy))
         elif missing := sorted(champions.digests.keys() - listing.digests.keys()):

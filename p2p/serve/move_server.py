@@ -108,6 +108,8 @@ class MoveServer:
         self._conditions.add_source(lambda: self.access.conditions(self._clock()))
         sources = _build_champion_sources(options, self.access)
         self._updater = ChampionUpdater(sources, self._champions, self._duties) if sources else None
+        if self._updater is not None:
+            self._conditions.add_source(self._updater.conditions)
 
         self._metrics = ServeMetrics(
             self._workers, self._champions, self._list_problems, self._conditions, self._duties
@@ -248,8 +250,6 @@ class MoveServer:
                 await self._updater.refresh()
         except TimeoutError:
             logger.warning("%s is slow to respond; starting without its latest champions", self._options.follow[0])
-        if not self._champions.digests:
-            logger.warning("no champion from %s yet; using the expert until there is one", self._options.follow[0])
 
     async def _refresh_champions(self) -> None:
         if self._updater is not None:

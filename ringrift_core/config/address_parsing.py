@@ -1,13 +1,17 @@
 """Parses network addresses as people write them: HOST:PORT of nodes, public URLs and private networks."""
 
 import ipaddress
+import os
 import re
 from collections.abc import Iterable
 from functools import lru_cache
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
+from pathlib import Path
 
 from ringrift_core.config.environment import PORT_MAX, format_for_message
 
+# `user@host:folder`, `host:/folder` or `scheme://host`, whose slashes Path merges.
+REMOTE_PATH = re.compile(r"[^/@]+@[^/]+:|[A-Za-z][A-Za-z0-9+._-]*:(/|$)")
 NODE_PORT = 8770  # default port of a node
 HOST_NAME = re.compile(
     r"(?=.{1,253}\Z)[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?(\.[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?)*"
@@ -197,3 +201,12 @@ def is_loopback_host(host: str) -> bool:
         return ipaddress.ip_address(host.strip("[]")).is_loopback
     except ValueError:
         return host.lower() == "localhost"
+
+
+def refuse_remote_path(path: Path) -> None:
+    """Raise ValueError if a path names another machine, as for scp or a cloud bucket, and does not exist here."""
+    if REMOTE_PATH.match(str(path)) and not os.path.exists(path):
+        raise ValueError(
+            f"{str(path)[:200]!r} seems to be on another machine, but a local path is needed; mount the remote "
+            "folder, or use a local one and copy it with rsync"
+        )

@@ -7,6 +7,7 @@ from unicodedata import normalize
 
 from pydantic import AfterValidator, BeforeValidator, Field
 
+from ringrift_core.config.address_parsing import refuse_remote_path
 from ringrift_core.config.net_sizes import CUSTOM_SIZES, NET_VERSION, normalize_size
 
 NetVersion = Annotated[int, Field(ge=1, le=NET_VERSION)]
@@ -48,6 +49,7 @@ def _parse_path(value: object, kind: str) -> object:
         )
     if value[0] == "$":
         raise ValueError("variables are not expanded in settings; use ~ for the home folder, or a full path")
+    refuse_remote_path(Path(value))
     try:
         return _compose_accents(Path(value).expanduser())
     except RuntimeError:

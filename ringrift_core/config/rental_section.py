@@ -1,8 +1,8 @@
 """Settings of rented machines: which ones, how many, and for how much money (docs/guide/rental.md)."""
 
-from typing import Any, Literal
+from typing import Annotated, Any, Literal
 
-from pydantic import Field
+from pydantic import BeforeValidator, Field
 
 from ringrift_core.config.section_base import DAY_S, SettingsSection
 
@@ -10,11 +10,18 @@ PROOF_MACHINES = 2  # maximum number of rented machines until the first ones hav
 DEFAULT_IMAGE = "docker.io/library/python:3.12-slim-trixie"  # without its Debian release, the tag moves to the next one
 
 
+def _spell_number(value: object) -> object:
+    """Accept a model such as 4090, which YAML reads as a number."""
+    return str(value) if type(value) is int else value
+
+
 class MachineRequest(SettingsSection):
     """Machines that may be rented; an entry of `rental.machines`."""
 
     provider: Literal["vast", "runpod"] = Field(description="provider to rent from")
-    gpu: str = Field(default="", max_length=100, description='GPU model, such as "RTX 4090"; empty: any')
+    gpu: Annotated[str, BeforeValidator(_spell_number)] = Field(
+        default="", max_length=100, description='GPU model, such as "RTX 4090"; empty: any'
+    )
     gpus: int = Field(default=1, ge=0, le=64, description="GPUs per machine; 0: none")
     spot: bool = Field(
         default=False,

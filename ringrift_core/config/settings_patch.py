@@ -137,7 +137,7 @@ def _cluster_defaults() -> Values:
 def _resolve_key(typed_key: str) -> str:
     key = ALIASES.get(typed_key, typed_key)
     if key in all_sections():
-        raise ConfigError(f"{key} is a section; name one of its settings, which `ringrift-p2p config {key}` lists")
+        raise ConfigError(f"{key} is a section; name one of its settings, which `ringrift config {key}` lists")
     if scopes.get_scope(key) is scopes.SettingScope.NODE:
         reject_per_node_key(key)
     return key

@@ -10,6 +10,7 @@ is imported only to load a checkpoint.
 import hashlib
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from difflib import get_close_matches
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -94,16 +95,23 @@ def load_evaluator(name: str, key: ConfigKey, *, device: str = "auto", determini
     return name_net_evaluator(name, checkpoint, evaluator, evaluator.batch)
 
 
+def _explain_unknown_net(name: str) -> str:
+    if name in names.BUILT_IN_PLAYERS or name == "human":
+        return f"{name} cannot be used here; choose random, heuristic, expert or the path of a net (.pth)"
+    similar = get_close_matches(name, [*names.BUILT_IN_PLAYERS, *names.EXPERTS], n=1)
+    advice = (
+        f"did you mean {similar[0]}?" if similar else "choose random, heuristic, expert or the path of a net (.pth)"
+    )
+    return f"unknown player {name!r}; {advice}"
+
+
 def load_named_checkpoint(name: str, key: ConfigKey) -> "Checkpoint":
     """Load an expert by its name, or another net by its path. Raises InvalidArgumentError or StorageError."""
     if name == names.OUTSIDER and not Path(name).is_file():
         return _load_outsider(key)
     path = names.expert_net_path(key, name) if name in names.EXPERTS else Path(name)
     if not path.suffix and not path.exists():
-        raise InvalidArgumentError(
-            f"unknown player {name!r}; choose random, heuristic, expert or the path of a net (.pth); "
-            "greedy, beginner, casual and human cannot be used here"
-        )
+        raise InvalidArgumentError(_explain_unknown_net(name))
     if name not in names.EXPERTS:
         names.require_net_file(path)
 

@@ -15,6 +15,8 @@ TABLE_FILE = Path(__file__).with_name("ladder.csv")
 LADDER_SEARCH = 2  # the search version of all rungs and rated nets
 REFERENCE = f"{EXPERT_V2}:{NET_SIMS}"  # the player whose Elo defines the scale, and so has no error
 
+KNOWN_OPPONENTS = ("beginner", "heuristic", "level:advanced")  # a few, far enough apart to be lines in a chart
+
 
 @dataclass(frozen=True, slots=True)
 class RatedPlayer:
@@ -36,6 +38,11 @@ def _read_table() -> Mapping[str, Mapping[str, RatedPlayer]]:
 
 RATED_PLAYERS = _read_table()  # by game and name
 EXPERT_ELOS = {game: players[f"{NEWEST_EXPERT}:{NET_SIMS}"].elo for game, players in RATED_PLAYERS.items()}
+
+
+def list_known_opponents(game: str) -> dict[str, float]:
+    """The Elo of the KNOWN_OPPONENTS that are rated in a game."""
+    return {name: player.elo for name, player in RATED_PLAYERS[game].items() if name in KNOWN_OPPONENTS}
 
 
 def ladder_rungs(game: str) -> list[RatedPlayer]:

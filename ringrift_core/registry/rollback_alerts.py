@@ -32,7 +32,7 @@ groups:
         annotations:
           summary: "{{{{ $labels.model_id }}}} was rolled back {{{{ $value }}}} times in 24 hours"
           description: "Automatic rollbacks have stopped: look at the training data and the gauntlets of the last nets."
-          action: "Run `ringrift-p2p models` to compare them. The next promotion allows automatic rollbacks again."
+          action: "Run `ringrift models` to compare them. The next promotion allows automatic rollbacks again."
       - alert: EloDegradation
         expr: max by (model_id) ({BASELINE_ELO}) - max by (model_id) ({PRODUCTION_ELO}) > {ELO_DROP_MAX:g}
         for: 15m

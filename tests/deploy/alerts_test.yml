@@ -31,7 +31,7 @@ tests:
             exp_annotations:
               summary: No net has improved in old for 6h 5m 0s
               description: No board has had a new champion for more than 6 hours.
-              action: "Run `ringrift-p2p status`: its first lines name the most likely cause."
+              action: "Run `ringrift status`: its first lines name the most likely cause."
 
   - name: no majority is critical, one voter without a connection is not
     interval: 1m
@@ -47,7 +47,7 @@ tests:
             exp_annotations:
               summary: Too few voters of ringrift are responding
               description: Selfplay continues, but no net is trained or promoted without a majority of the voters.
-              action: Run `ringrift-p2p voters` on a node that is responding, and restart the missing voters.
+              action: Run `ringrift voters` on a node that is responding, and restart the missing voters.
 
   - name: a cluster is down when none of its nodes answers; other programs do not matter
     interval: 1m
@@ -66,7 +66,7 @@ tests:
             exp_annotations:
               summary: No node of ringrift is responding to Prometheus
               description: All nodes that responded in the last day are down, or Prometheus cannot reach them.
-              action: Run `ringrift-p2p status` on one of the machines, and restart its node if it is not running.
+              action: Run `ringrift status` on one of the machines, and restart its node if it is not running.
 
   - name: a node is silent when half of the others say so, not when one node that is cut off says it of all
     interval: 1m
@@ -86,7 +86,7 @@ tests:
             exp_annotations:
               summary: c is silent
               description: The cluster has lost contact with the node, and has given its jobs to others.
-              action: "Restart it, or check its network. If it is gone for good: `ringrift-p2p nodes remove c`."
+              action: "Restart it, or check its network. If it is gone for good: `ringrift nodes remove c`."
 
   - name: what a node says of itself
     interval: 1m
@@ -116,7 +116,7 @@ tests:
             exp_annotations:
               summary: a does not have the champion of hex8_2p
               description: Programs that load the canonical net of hex8_2p there play with another one, or with none.
-              action: Run `ringrift-p2p status` there for the reason, and `ringrift sync models` to fetch a missing net.
+              action: Run `ringrift status` there for the reason, and `ringrift sync models` to fetch a missing net.
       - eval_time: 16m
         alertname: RingRiftDiskNearlyFull
         exp_alerts:
@@ -139,7 +139,7 @@ tests:
             exp_annotations:
               summary: Only 5% of the paid GPU time is reaching training
               description: Rented machines are costing money for work that does not improve a net.
-              action: Run `ringrift-p2p status` on the leader for the bottleneck and its remedy.
+              action: Run `ringrift status` on the leader for the bottleneck and its remedy.
   - name: one alert for each type of condition that lasts, needs attention and has no other rule
     interval: 1m
     input_series:
@@ -157,7 +157,7 @@ tests:
             exp_annotations:
               summary: ringrift reports NoCompute
               description: A critical condition has lasted for 2 minutes.
-              action: Run `ringrift-p2p status` on the leader, or read `conditions` in /health, for the cause and its remedy.
+              action: Run `ringrift status` on the leader, or read `conditions` in /health, for the cause and its remedy.
       - {eval_time: 9m, alertname: RingRiftWarningCondition, exp_alerts: []}
       - eval_time: 15m
         alertname: RingRiftWarningCondition
@@ -166,4 +166,4 @@ tests:
             exp_annotations:
               summary: ringrift reports GpuFallback
               description: A warning condition has lasted for 10 minutes.
-              action: Run `ringrift-p2p status` on the leader, or read `conditions` in /health, for the cause and its remedy.
+              action: Run `ringrift status` on the leader, or read `conditions` in /health, for the cause and its remedy.

@@ -226,7 +226,7 @@ def replace_volume(cluster):
         cluster.start(name)
         cluster.publish()
         assert cluster.containers[name].process.wait(RECOVERY_S) != 0
-        assert f"ringrift-p2p nodes remove {name}" in cluster.containers[name].read_log()
+        assert f"ringrift nodes remove {name}" in cluster.containers[name].read_log()
         cluster.kill(name)
     with step("it votes again after the remedy"):
         cluster.run(VOTERS[0], f"ringrift-p2p nodes remove {name}")

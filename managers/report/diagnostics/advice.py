@@ -19,9 +19,8 @@ from managers.report.diagnostics.problems import (
     own_conditions,
 )
 from managers.report.diagnostics.slow_machines import main_slowdown_cause
-from managers.report.diagnostics.status_adapter import restore_conditions
 from managers.report.status_lists import FINDING_KINDS
-from managers.report.status_records import CONDITIONS_MAX, NodeRow, NodeStatus
+from managers.report.status_records import NodeRow, NodeStatus
 from managers.report.text_format import add_period, as_sentence, count_with_noun, join_names, spell_number, upper_first
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.records.tasks import NET_FREE_EVALUATORS
@@ -93,11 +92,9 @@ FIXED_COSTS = {ConditionType.HALTED: "all work", ConditionType.QUORUM_LOST: "all
 def build_advice(status: NodeStatus, machines: Sequence[NodeRow] = ()) -> Advice:
     """Build the headline and the advice from the conditions of a status.
 
-    Pass a status that was received from a node through `restore_conditions` first. Slow machines are named only if
-    `machines`, the rows of `/nodes`, are given.
+    Slow machines are named only if `machines`, the rows of `/nodes`, are given.
     """
-    status = _restore_if_truncated(status)
-    entries = _build_entries(status, machines)
+    entries = list_problems(status, machines)
     rows = tuple(entry.row for entry in entries)
     hints = [condition.summary for condition in own_conditions(status, ConditionType.UPGRADE_PENDING)]
     if is_starting_from_scratch(status):
@@ -116,20 +113,15 @@ def is_starting_from_scratch(status: NodeStatus) -> bool:
 
 def build_advice_rows(status: NodeStatus, machines: Sequence[NodeRow] = ()) -> tuple[AdviceRow, ...]:
     """Build the rows for everything that is wrong, the most costly first."""
-    return tuple(entry.row for entry in _build_entries(_restore_if_truncated(status), machines))
+    return tuple(entry.row for entry in list_problems(status, machines))
 
 
 def count_advice_kinds(status: NodeStatus) -> Counter[str]:
     """Count the rows of advice by kind."""
-    return Counter(entry.kind for entry in _build_entries(_restore_if_truncated(status), machines=()))
+    return Counter(entry.kind for entry in list_problems(status))
 
 
-def _restore_if_truncated(status: NodeStatus) -> NodeStatus:
-    """Rebuild the conditions of a status whose list is full, because some may have been cut off."""
-    return restore_conditions(status) if len(status.conditions) >= CONDITIONS_MAX else status
-
-
-def _build_entries(status: NodeStatus, machines: Sequence[NodeRow]) -> list[AdviceEntry]:
+def list_problems(status: NodeStatus, machines: Sequence[NodeRow] = ()) -> list[AdviceEntry]:
     """Group similar conditions into one entry each, the most costly first."""
     groups = defaultdict[tuple[str, str], list[Condition]](list)
     for condition in _filter_shown_conditions([*status.conditions, *slow_node_conditions(machines)]):
@@ -141,7 +133,7 @@ def _build_entries(status: NodeStatus, machines: Sequence[NodeRow]) -> list[Advi
     for (kind, scope), group in groups.items():
         lost_share, cost_text = _estimate_lost_work(status, machines, group)
         row_id = f"{kind} {scope}".rstrip()
-        entries.append(AdviceEntry(kind, scope, lost_share, _build_advice_row(status, row_id, group, cost_text)))
+        entries.append(AdviceEntry(kind, scope, lost_share, _build_advice_row(status, row_id, group, cost_text), group))
     return sorted(entries, key=lambda entry: -entry.lost_share)
 
 

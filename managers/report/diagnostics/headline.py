@@ -27,6 +27,7 @@ class AdviceEntry(NamedTuple):
     scope: str  # distinguishes the rows of one kind, for example by game
     lost_share: float  # the share of the cluster's work that the problem costs
     row: AdviceRow
+    conditions: Sequence[Condition] = ()  # those that the row stands for, the most severe first
 
 
 HeadlineRule = Callable[[NodeStatus, Sequence[AdviceEntry]], Headline | None]

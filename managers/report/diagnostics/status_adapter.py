@@ -1,6 +1,6 @@
 """Rebuilds the missing conditions of a status. Only this module turns `findings` and `waits` back into conditions.
 
-Nodes before 0.4.0 send only `findings` and `waits`, and any node truncates the lists of a very large status.
+Nodes before 0.4.0 send only `findings` and `waits`. Commands need this only for a node that has no summary.
 """
 
 from collections.abc import Iterable, Iterator

@@ -6,6 +6,8 @@ kind or the recent rate of games, or else a cost model that is based on the sett
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import reduce
+from itertools import islice
 
 from managers.jobs.progress_summary import ProgressMetrics, format_compile_progress
 from managers.report.learning.durations import (
@@ -15,6 +17,7 @@ from managers.report.learning.durations import (
     FallbackDurationModel,
     TimeEstimate,
 )
+from managers.report.learning.next_test import measure_distance_to_test
 from managers.report.status_records import CandidateStage, PredictedMilestone
 from managers.report.text_format import format_short_duration, upper_first
 from managers.state.cluster_state import ClusterState
@@ -57,8 +60,6 @@ class EtaEstimator:
     now: float
     gauges: Mapping[str, ProgressMetrics] = field(default_factory=dict)  # the metrics of running jobs, by job id
     guess: FallbackDurationModel | None = None  # used until a duration has been measured
-    # A cache of recent durations, by game and kind.
-    _measured_s: dict[tuple[str, str], list[float]] = field(default_factory=dict)
 
     def job_progress_metrics(self, job: Job) -> ProgressMetrics:
         """Return the metrics of a running job, and empty metrics for any other."""
@@ -103,35 +104,56 @@ class EtaEstimator:
         return None if None in shares else max((share for share in shares if share is not None), default=None)
 
     def time_to_play_games(self, game: str, count: int, rate: SelfplayRate) -> TimeEstimate:
-        """Estimate how long it takes to play `count` games, from the measured rate or else from the cost model."""
-        if rate.per_h or self.guess is None:
+        """Estimate how long it takes to play `count` games.
+
+        `rate` is used only before there is a net. From then on runs wait for samples, and the first games to end are
+        the shortest.
+        """
+        if self.guess is None or (rate.per_h and self.state.learner(game).current is None):
             return rate.time_to_play(count)
         compiled_share = self.kernel_compile_progress(game)
         compile_time = NOW if compiled_share is None else self.guess.compile_time_left(compiled_share)
-        return self.guess.selfplay_time(game, count).followed_by(compile_time)
+        return self.guess.selfplay_time(game, count, self.now).followed_by(compile_time)
 
     def time_to_verdict(self, game: str, until_trained: TimeEstimate) -> TimeEstimate:
         """Estimate the time until the end of the next gauntlet, given the time until the next candidate."""
         until_started = until_trained
         if self.guess is not None:
-            until_testable = until_trained.followed_by(self.guess.next_gauntlet_delay(game))
-            until_started = until_testable.in_parallel(self.guess.owed_learning_time(game, self.now))
+            until_testable = self._time_to_testable_net(self.guess, game, until_trained)
+            ratings = self.state.jobs.active_for_game(game, "rating")
+            rating_s = sum(self.elapsed_s(job) + (self.time_left(job).likely_s or 0.0) for job in ratings)
+            until_started = until_testable.in_parallel(self.guess.time_share_delay(game, self.now, rating_s))
         return until_started.followed_by(self.typical_job_duration(game, "gauntlet"))
+
+    def _time_to_testable_net(
+        self, model: FallbackDurationModel, game: str, until_trained: TimeEstimate
+    ) -> TimeEstimate:
+        distance = measure_distance_to_test(self.state, model.settings, game)
+        if distance.runs <= 1:
+            return until_trained if distance.runs else NOW
+        last_run = self.typical_job_duration(game, "training")
+        if self.state.learner(game).current is None:  # the later samples are played by the first net
+            until_played = until_trained.followed_by(model.time_to_play_samples(game, distance.later_samples, self.now))
+        else:
+            until_played = model.time_to_play_samples(
+                game, distance.next_run_samples + distance.later_samples, self.now
+            )
+
+        # The last run starts when its samples are played, and when all runs before it have ended.
+        until_free = reduce(TimeEstimate.followed_by, [last_run] * (distance.runs - 2), until_trained)
+        return until_played.in_parallel(until_free).followed_by(last_run)
 
     def elapsed_s(self, job: Job) -> float:
         """Return how long a job has been running."""
         return 0.0 if job.started_at is None else max(0.0, self.now - job.started_at)
 
     def _recent_durations_s(self, game: str, kind: str) -> list[float]:
-        if (game, kind) in self._measured_s:
-            return self._measured_s[game, kind]
-        durations_s = self._measured_s[game, kind] = []
-        for number, job in enumerate(reversed(self.state.jobs.finished.values())):
-            if number >= SCANNED_JOBS_MAX or len(durations_s) >= DURATIONS_MAX:
-                break
-            if (job.game, job.kind, job.status) == (game, kind, JobStatus.SUCCEEDED) and job.started_at is not None:
-                durations_s.append((job.ended_at or job.started_at) - job.started_at)
-        return durations_s
+        durations_s = (
+            (job.ended_at or job.started_at) - job.started_at
+            for job in islice(self.state.jobs.finished_for_game(game, kind), SCANNED_JOBS_MAX)
+            if job.status is JobStatus.SUCCEEDED and job.started_at is not None
+        )
+        return list(islice(durations_s, DURATIONS_MAX))
 
 
 def predict_milestones(
@@ -174,7 +196,7 @@ def candidate_stage(
     if new_games >= games_wanted:
         return CandidateStage(number=0, share=1.0, text=f"{new_games:,} new games, enough to train")
     share = max(0.0, new_games / games_wanted)
-    return CandidateStage(number=0, share=share, text=f"{new_games:,} of {games_wanted:,} new games")
+    return CandidateStage(number=0, share=share, text=f"Selfplay for the next run is {int(100 * share)} % done")
 
 
 def _iter_milestones(
@@ -190,7 +212,8 @@ def _iter_milestones(
     if training is not None:
         until_trained = eta.time_left(training)
         yield _build_milestone("candidate", f"{ordinal} candidate", until_trained)
-        yield _build_milestone("verdict", "gauntlet result", eta.time_to_verdict(game, until_trained), pass_rate)
+        until_evaluated = eta.time_to_verdict(game, until_trained) if gauntlet is None else eta.time_left(gauntlet)
+        yield _build_milestone("verdict", "gauntlet result", until_evaluated, pass_rate)
         return
 
     until_evaluated = NOW
@@ -222,10 +245,11 @@ def pass_probability(learner: Learner) -> float | None:
 def _build_milestone(what: str, text: str, when: TimeEstimate, chance: float | None = None) -> PredictedMilestone:
     fields = {"in_s": when.likely_s, "in_s_low": when.low_s, "in_s_high": when.high_s, "chance": chance}
     separator = ": " if when.likely_s is None else " "
-    return PredictedMilestone.model_validate({"what": what, "text": f"{text}{separator}{_format_eta(when)}", **fields})
+    return PredictedMilestone.model_validate({"what": what, "text": f"{text}{separator}{format_eta(when)}", **fields})
 
 
-def _format_eta(when: TimeEstimate) -> str:
+def format_eta(when: TimeEstimate) -> str:
+    """Say when something is expected: `in 10 to 40 min`."""
     if when.likely_s is None:
         return "not known yet"
     if (when.high_s or when.likely_s) < 1:

@@ -87,3 +87,20 @@ class RatingWait:
         # With promotion.skip_gauntlet, every champion may be replaced before its rating ends.
         is_awaited = champion.kind == "gate" or champion.sha256 in self._awaited
         return is_awaited and champion.unrated_reason in PENDING_REASONS
+
+
+class FinalTestWait:
+    """Decides when the nets that were untested at the start have had their gauntlets, and any winners their ratings."""
+
+    def __init__(self, status: NodeStatus) -> None:
+        """Start to wait, given the first status."""
+        self._trained_until = max((game.untested_since or 0.0 for game in status.games), default=0.0)
+        self._rating_wait: RatingWait | None = None
+
+    def is_over(self, status: NodeStatus) -> bool:
+        """Whether all results have arrived."""
+        games = (game for game in status.games if not game.paused and game.untested_since is not None)
+        if any((game.untested_since or 0.0) <= self._trained_until for game in games):
+            return False
+        self._rating_wait = self._rating_wait or RatingWait(status)
+        return self._rating_wait.is_over(status)

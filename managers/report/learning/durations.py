@@ -1,19 +1,25 @@
 """Time estimates with a range, and a cost model for jobs whose duration has not been measured yet; pure.
 
 The costs were measured on square8 with one server core. For other boards, they are scaled by a power of the number of
-cells.
+cells. Once selfplay has been measured, all costs are scaled by how much it differs from the model.
 """
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, cached_property
 from operator import add
 from statistics import median
 
-from managers.deciders.learning.evaluation_budget import learning_owed_s
+from managers.deciders.learning.evaluation_budget import (
+    COOLDOWN_S_MAX,
+    gauntlet_cooldown_s,
+    gauntlet_time_share,
+    learning_owed_s,
+)
 from managers.deciders.learning.game_samples import count_samples
-from managers.deciders.learning.recipe import BATCH_MIN, YOUNG, current_plan, plan_due_run, plan_game
+from managers.deciders.learning.recipe import BATCH_MIN, YOUNG, current_plan, plan_due_run
 from managers.jobs.progress_estimator import MatchupLengthForecast, gauntlet_opponent_roles
+from managers.report.learning.selfplay_turns import SelfplayTurns, measure_sample_core_s
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job
 from managers.state.records.tasks import TrainingTask
@@ -21,6 +27,7 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.game.board_types import SHAPES
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.geometry import list_cells
+from ringrift_core.players.names import NET_SIMS
 
 RUN_OVERHEAD_S = 10.0  # about what a job takes to begin and to end
 RANGE_SAMPLES_MIN = 3  # this many measurements are enough to give a range
@@ -29,8 +36,8 @@ CELLS = 64  # the number of cells of the board on which the costs were measured
 
 # Each cost is a pair: the seconds on that board, and the power of the number of cells with which they grow.
 HEURISTIC_GAME = (0.025, 1.9)  # a selfplay game without a net
-NET_GAME = (0.2, 1.3)  # a selfplay game with a young net
-GAUNTLET_GAME = (0.2, 1.3)  # a gauntlet game against a player that does not search
+SAMPLE = (0.0015, 1.0)  # a sample of selfplay with a young net
+GAUNTLET_GAME = (0.12, 2.0)  # a gauntlet game with NET_SIMS simulations, against a player that does not search
 STEP = (0.15, 1.0)  # a training step with BATCH_MIN samples
 
 USUAL_STEPS = 2500  # the assumed length of a run whose steps are not configured
@@ -39,6 +46,7 @@ COMPILE_S = 90.0  # the time to compile all kernels for the first games
 FASTER = 8.0  # how much faster a machine may be than the measured one: an EPYC with bf16 takes 0.018 s for a STEP
 SLOWER = 3.0  # how much slower it may be
 GPU_FASTER = 20.0  # how much faster a GPU may be than a core
+MEASURED_FACTOR = 2.0  # once the speed is measured, durations lie within this factor of the estimate
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,27 +88,37 @@ UNKNOWN = TimeEstimate()
 NOW = TimeEstimate(0.0, 0.0, 0.0)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class FallbackDurationModel:
-    """Estimates durations from the settings and the members' cores."""
+    """Estimates durations from the settings, the members' cores and the speed of their selfplay."""
 
     state: ClusterState
     settings: Settings
 
-    def selfplay_time(self, game: str, count: int) -> TimeEstimate:
-        """Estimate how long it takes to play `count` games. It is unknown if no member has cores."""
-        cores = sum(member.cores for member in self.state.members.values() if not member.draining)
-        if not cores:
-            return UNKNOWN
-        by_net = self.state.learner(game).current is not None
-        game_s = self._net_game_s(game) if by_net else scale_cost_to_board_size(game, HEURISTIC_GAME)
-        return self._time_on_shared_cores(count * game_s, by_net=by_net)
+    @cached_property
+    def slowness(self) -> float | None:
+        """How many times as long as modelled the cores take for selfplay; None until that is measured."""
+        ratios = [core_s / self._model_sample_core_s(game) for game, core_s in self._sample_core_s.items()]
+        return median(ratios) if ratios else None
+
+    def selfplay_time(self, game: str, count: int, now: float) -> TimeEstimate:
+        """Estimate how long it takes to play `count` games. It is unknown if the game gets no cores."""
+        if self.state.learner(game).current is not None:
+            return self.time_to_play_samples(game, count * count_samples(self.state, game).samples_per_game, now)
+        core_s = count * scale_cost_to_board_size(game, HEURISTIC_GAME) * (self.slowness or 1.0)
+        return self._time_on_shared_cores(game, core_s, now, by_net=False)
+
+    def time_to_play_samples(self, game: str, samples: float, now: float) -> TimeEstimate:
+        """Estimate how long it takes to play this many samples with a net."""
+        sample_core_s = self._sample_core_s.get(game) or self._model_sample_core_s(game) * (self.slowness or 1.0)
+        return self._time_on_shared_cores(game, samples * sample_core_s, now)
 
     def job_duration(self, game: str, kind: str, job: Job | None = None) -> TimeEstimate:
-        """Estimate the duration of a training run or a gauntlet. Without a `job`, estimate that of the next one."""
+        """Estimate the duration of a training run, gauntlet or rating. Without a `job`, that of the next one."""
+        slowness = self.slowness or 1.0
         if kind == "training":
-            return self._with_uncertainty(self._training_s(game, job))
-        if kind != "gauntlet":
+            return self._with_uncertainty(slowness * self._training_s(game, job))
+        if kind not in {"gauntlet", "rating"}:
             return UNKNOWN
 
         # Add up the expected games against each opponent, weighted by their cost.
@@ -108,36 +126,45 @@ class FallbackDurationModel:
         weighted_games = sum(
             forecast.likely * forecast.cost_per_game for forecast in map(MatchupLengthForecast.not_started, roles)
         )
-        return self._with_uncertainty(weighted_games * scale_cost_to_board_size(game, GAUNTLET_GAME))
+        depth = current_plan(self.state, self.settings, game).test_sims.value / NET_SIMS
+        if kind == "rating":  # it plays about as many games, but always with the full search
+            depth = 1.0
+        return self._with_uncertainty(slowness * depth * weighted_games * scale_cost_to_board_size(game, GAUNTLET_GAME))
 
-    def next_gauntlet_delay(self, game: str) -> TimeEstimate:
-        """Estimate for how long a game still plays and trains before the plan tests its net."""
-        samples = count_samples(self.state, game)
-        plan = plan_game(samples, self.settings)
-        draws = plan.draws_until_test.value
-        if not draws:
-            return NOW
-        selfplay_s = draws / plan.passes / samples.samples_per_game * self._net_game_s(game)
-        return self._time_on_shared_cores(selfplay_s + draws / BATCH_MIN * scale_cost_to_board_size(game, STEP))
+    def time_share_delay(self, game: str, now: float, rating_s: float) -> TimeEstimate:
+        """Estimate for how long `evaluation.time_share` delays a game's next gauntlet (evaluation_budget.py).
 
-    def owed_learning_time(self, game: str, now: float) -> TimeEstimate:
-        """Estimate for how long a game must learn until its matches have taken only their share of the time."""
-        core_s = learning_owed_s(self.state, self.settings, game, now)
-        return self._time_on_shared_cores(core_s) if core_s else NOW
+        `rating_s` is the whole duration of a rating that has not ended yet, and whose pause is still to come.
+        """
+        share = gauntlet_time_share(self.state, game, self.settings.evaluation.time_share)
+        pause_s = gauntlet_cooldown_s(self.state, game, share, now)
+        pause_s += min(COOLDOWN_S_MAX, (1 / share - 1) * rating_s)
+        owed_core_s = learning_owed_s(self.state, self.settings, game, now)
+        learning = self._time_on_shared_cores(game, owed_core_s, now) if owed_core_s else NOW
+        return learning.in_parallel(TimeEstimate(pause_s, pause_s, pause_s))
 
     def compile_time_left(self, share: float) -> TimeEstimate:
         """Estimate the time to compile the remaining kernels, given the share that is ready."""
         return self._with_uncertainty((1 - share) * COMPILE_S, by_net=False)
 
-    def _time_on_shared_cores(self, core_s: float, *, by_net: bool = True) -> TimeEstimate:
-        """Estimate how long a game takes to get this many core-seconds while the other games have their turns."""
-        cores = sum(member.cores for member in self.state.members.values() if not member.draining)
-        slowdown = max(1, len(self.settings.active_games))
-        return self._with_uncertainty(core_s * slowdown / max(1, cores), by_net=by_net)
+    @cached_property
+    def _turns(self) -> SelfplayTurns:
+        return SelfplayTurns(self.state, self.settings)
 
-    def _net_game_s(self, game: str) -> float:
+    @cached_property
+    def _sample_core_s(self) -> dict[str, float]:
+        """The core-seconds per sample of the games for which that is measured."""
+        costs = {game: measure_sample_core_s(self.state, self.settings, game) for game in self.settings.active_games}
+        return {game: core_s for game, core_s in costs.items() if core_s is not None}
+
+    def _model_sample_core_s(self, game: str) -> float:
         sims = current_plan(self.state, self.settings, game).sims.value
-        return scale_cost_to_board_size(game, NET_GAME) * max(1.0, sims / YOUNG.sims)
+        return scale_cost_to_board_size(game, SAMPLE) * max(1.0, sims / YOUNG.sims)
+
+    def _time_on_shared_cores(self, game: str, core_s: float, now: float, *, by_net: bool = True) -> TimeEstimate:
+        """Estimate how long a game takes to get this many core-seconds while the other games have their turns."""
+        seconds = self._turns.time_to_receive_s(game, core_s, now)
+        return UNKNOWN if seconds is None else self._with_uncertainty(seconds, by_net=by_net)
 
     def _training_s(self, game: str, job: Job | None) -> float:
         if job is not None and isinstance(job.task, TrainingTask):
@@ -157,9 +184,11 @@ class FallbackDurationModel:
 
     def _with_uncertainty(self, seconds: float, *, by_net: bool = True) -> TimeEstimate:
         """Turn a modelled duration into a range. `by_net` means that the work uses a net, so a GPU may speed it up."""
+        likely_s = RUN_OVERHEAD_S + seconds
+        if self.slowness is not None:
+            return TimeEstimate(likely_s, likely_s / MEASURED_FACTOR, likely_s * MEASURED_FACTOR)
         on_gpu = by_net and any(member.gpus for member in self.state.members.values())
-        low_s = seconds / (GPU_FASTER if on_gpu else FASTER)
-        return TimeEstimate(RUN_OVERHEAD_S + seconds, low_s, SLOWER * (RUN_OVERHEAD_S + seconds))
+        return TimeEstimate(likely_s, seconds / (GPU_FASTER if on_gpu else FASTER), SLOWER * likely_s)
 
 
 @cache

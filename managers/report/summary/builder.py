@@ -2,7 +2,6 @@
 
 from dataclasses import replace
 
-from managers.cluster.learning_duties import DUTY_OF_JOB
 from managers.deciders.audit.valid_ratings import with_valid_ratings
 from managers.deciders.learning.limits import CANDIDATES_STUCK
 from managers.rental.cluster_view import GameProgress
@@ -10,11 +9,13 @@ from managers.rental.ledger import RentalEndCause
 from managers.rental.view_builder import measure_progress
 from managers.report.diagnostics.problems import own_conditions
 from managers.report.diagnostics.unwatched_machines import NO_RENTER
+from managers.report.learning.next_test import measure_distance_to_test
 from managers.report.status_records import GameStatus, NodeStatus
 from managers.report.summary.commands import suggest_command, suggest_ending_rental
 from managers.report.summary.costs import split_cost, summarize_cost
 from managers.report.summary.inputs import SummaryInputs
-from managers.report.summary.recommendation import recommend
+from managers.report.summary.progress import describe_step, summarize_progress
+from managers.report.summary.recommendation import STALL_TYPES, recommend
 from managers.report.summary.records import (
     DEFAULT_PERIOD,
     ClusterSummary,
@@ -27,13 +28,15 @@ from managers.report.summary.records import (
     SummaryStatement,
     parse_period,
 )
-from managers.report.summary.strength import compare_strength, describe_strength_changes
+from managers.report.summary.strength import compare_strength, describe_first_wins, describe_strength_changes
 from managers.report.text_format import count_with_noun, format_ago
 from managers.runtime.condition import ConditionType
+from ringrift_core.durations import UNITS_S
 from ringrift_core.evaluation.ratings.gain_verdict import Outcome
 
-STALL_TYPES = frozenset({ConditionType.PROMOTION_STALLED, *(duty.condition_type for duty in DUTY_OF_JOB.values())})
-UNIT_NAMES = {"m": "minute", "h": "hour", "d": "day"}
+TESTING_STAGE = 2  # of CandidateStage
+MEASURED_CHANGES = frozenset({StrengthChange.STRONGER, StrengthChange.WEAKER, StrengthChange.BEHIND})
+UNIT_NAMES = {"d": "day", "h": "hour", "m": "minute", "s": "second"}
 CHANGE_TEXTS = {
     StrengthChange.STRONGER: "stronger",
     StrengthChange.WEAKER: "weaker",
@@ -70,17 +73,8 @@ def build_summary(inputs: SummaryInputs, period: str = DEFAULT_PERIOD) -> Cluste
         trend = _find_trend(inputs, game, progress)
         if trend is LearningTrend.BLOCKED:
             blockers[game.game] = _explain_blocker(status, game, progress)
-        comparison = compare_strength(state.learner(game.game), since)
-        games.append(
-            GameSummary(
-                **dict(comparison),
-                game=game.game,
-                change_text=_label_change(comparison),
-                trend=trend,
-                trend_text=TREND_TEXTS[trend],
-                dollars=dollars_by_game.get(game.game, 0.0) if dollars_by_game else None,
-            )
-        )
+        dollars = dollars_by_game.get(game.game, 0.0) if dollars_by_game else None
+        games.append(_summarize_game(inputs, game, since, trend, dollars))
 
     recommendation = recommend(inputs, games, blockers)
     if recommendation.action == "fix" and cost.stage in {RentalStage.STARTING, RentalStage.RUNNING}:
@@ -94,16 +88,49 @@ def build_summary(inputs: SummaryInputs, period: str = DEFAULT_PERIOD) -> Cluste
         cost=cost,
         recommendation=recommendation,
         games=tuple(games),
+        progress=summarize_progress(inputs, games),
     )
 
 
-def _label_change(comparison: StrengthComparison) -> str:
+def _summarize_game(
+    inputs: SummaryInputs, game: GameStatus, since: float, trend: LearningTrend, dollars: float | None
+) -> GameSummary:
+    learner = inputs.state.learner(game.game)
+    comparison = compare_strength(learner, since)
+    has_verdict = any(net.gauntlet is not None and net.at > since for net in learner.nets.values())
+    is_tested = has_verdict or comparison.new_champions > 0 or comparison.change in MEASURED_CHANGES
+    has_untested_net = game.untested_since is not None and not inputs.settings.promotion.skip_gauntlet
+
+    test_share = None
+    if game.step is not None and game.step.number >= TESTING_STAGE:
+        test_share = 1.0
+    elif trend is not LearningTrend.PAUSED:
+        test_share = measure_distance_to_test(inputs.state, inputs.settings, game.game).share
+    return GameSummary(
+        **dict(comparison),
+        game=game.game,
+        change_text=_label_change(comparison, is_tested=is_tested),
+        trend=trend,
+        trend_text=TREND_TEXTS[trend],
+        dollars=dollars,
+        is_tested=is_tested,
+        has_untested_net=has_untested_net,
+        step_text=describe_step(inputs, game.game, has_untested_net=has_untested_net),
+        test_share=test_share,
+    )
+
+
+def _label_change(comparison: StrengthComparison, *, is_tested: bool) -> str:
+    if not is_tested and comparison.change is StrengthChange.NO_MEASURED_GAIN:
+        return "not tested yet"
     text = CHANGE_TEXTS[comparison.change]
     return text if comparison.verdict is None else OUTCOME_TEXTS.get(comparison.verdict.outcome, text)
 
 
 def _summarize_strength(inputs: SummaryInputs, games: list[GameSummary]) -> SummaryStatement:
-    statement = describe_strength_changes(games)
+    champion = inputs.status.games[0].champion if len(games) == 1 else None
+    learned = None if champion is None else describe_first_wins(games[0], champion)
+    statement = learned or describe_strength_changes(games)
     improved_results = [game.now for game in games if game.change is StrengthChange.STRONGER and game.now is not None]
     if all(result.is_weaker for result in improved_results):  # `serve` would keep the bundled nets
         return statement
@@ -129,7 +156,11 @@ def _resolve_period(inputs: SummaryInputs, period: str) -> tuple[float, str]:
     """Return the start of a period, and its name for people."""
     now = inputs.status.at
     if (duration_s := parse_period(period)) is not None:
-        return max(0.0, now - duration_s), f"Last {count_with_noun(int(period[:-1]), UNIT_NAMES[period[-1]])}"
+        # Use the unit that was typed last, or a smaller one if that makes the number whole.
+        units = [unit for unit, unit_s in UNITS_S.items() if unit_s <= UNITS_S[period.rstrip()[-1].lower()]]
+        unit = next((unit for unit in units if not duration_s % UNITS_S[unit]), "s")
+        length = count_with_noun(round(duration_s / UNITS_S[unit]), UNIT_NAMES[unit])
+        return max(0.0, now - duration_s), f"Last {length}"
     if period == "all":
         return 0.0, "All time"
     return inputs.budget_set_at, f"Since the budget was set {format_ago(inputs.budget_set_at, now)}"

@@ -5,6 +5,7 @@ start and fund a new cluster. The folder comes first, so that a partly copied co
 """
 
 import shlex
+from pathlib import PurePath
 from typing import TypeVar
 
 from managers.report.summary.inputs import SummaryInputs
@@ -20,9 +21,19 @@ def suggest_command(inputs: SummaryInputs, statement: StatementT, purpose: str, 
     node = status.node_id
     if arguments.startswith("rent ") and inputs.ledger is not None:
         node = inputs.ledger.node
-    folder = shlex.quote(status.data_dir) if node == status.node_id else UNKNOWN_FOLDER
+    is_folder_known = node == status.node_id and (not inputs.is_backup or arguments.startswith("serve "))
+    folder = shlex.quote(status.data_dir) if is_folder_known else UNKNOWN_FOLDER
     command = f"ringrift {arguments.format(folder=folder)}"
     return statement.model_copy(update={"command": command, "command_intro": f"To {purpose}, run on {node}:"})
+
+
+def suggest_restart(inputs: SummaryInputs, statement: StatementT, purpose: str, options: str = "") -> StatementT:
+    """Add the command that starts a stopped node, or all nodes of its local cluster, with further `options`."""
+    if not inputs.local_nodes:
+        return suggest_command(inputs, statement, purpose, "loop --data-dir {folder}" + options)
+    folder = shlex.quote(str(PurePath(inputs.status.data_dir).parent))
+    command = f"ringrift up --data-dir {folder} --nodes {inputs.local_nodes}{options}"
+    return statement.model_copy(update={"command": command, "command_intro": f"To {purpose}, run:"})
 
 
 def suggest_ending_rental(inputs: SummaryInputs, statement: StatementT) -> StatementT:

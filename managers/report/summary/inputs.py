@@ -18,6 +18,8 @@ class SummaryInputs:
     status: NodeStatus
     ledger: Ledger | None
     spending: SpendingHistory
+    local_nodes: int = 0  # if it is read from the stopped first node of `ringrift up`, the size of that cluster
+    is_backup: bool = False
 
     @property
     def budget_set_at(self) -> float:

@@ -2,64 +2,114 @@
 
 from collections.abc import Mapping, Sequence
 
+from managers.cluster.learning_duties import DUTY_OF_JOB
 from managers.deciders.learning.growth import can_serve
 from managers.deciders.learning.recipe import current_plan
 from managers.deciders.scheduling.training_limits import gpu_trainers
 from managers.rental.ledger import RentalEndCause
-from managers.report.diagnostics.advice import JOBS, MACHINES, build_advice
-from managers.report.diagnostics.advice_records import Advice, RemedyButton
+from managers.report.diagnostics.advice import JOBS, MACHINES, STYLES, list_problems
+from managers.report.diagnostics.advice_records import RemedyButton
+from managers.report.diagnostics.headline import AdviceEntry
 from managers.report.diagnostics.problems import LEARNING, has_schedulable_workers, own_conditions
-from managers.report.summary.commands import suggest_command, suggest_ending_rental
+from managers.report.summary.commands import suggest_command, suggest_ending_rental, suggest_restart
 from managers.report.summary.costs import find_end_cause, find_rental_stage
 from managers.report.summary.inputs import SummaryInputs
 from managers.report.summary.records import GameSummary, LearningTrend, Recommendation, RentalStage, StrengthChange
 from managers.report.text_format import as_sentence, join_names
-from managers.runtime.condition import ConditionType
+from managers.runtime.condition import Condition, ConditionType, Severity
 from ringrift_core.config.net_sizes import list_larger_sizes
 
 SETTINGS = RemedyButton(label="Open settings", view="settings")
 EXPERIMENTS = RemedyButton(label="View experiments", view="experiments")
-# These are ids of rows of `/advice`.
-BLOCKED_ADVICE = frozenset({"no games", *(f"waits {work}" for work in LEARNING)})
-PLATEAU_ADVICE = "stuck"
-WASTE_ADVICE = "waste"
+STALL_TYPES = frozenset({ConditionType.PROMOTION_STALLED, *(duty.condition_type for duty in DUTY_OF_JOB.values())})
+# These come before all other problems, in this order, and without the delay after which they raise an alarm.
+FATAL_TYPES = (
+    ConditionType.QUORUM_LOST,
+    ConditionType.NODE_FAILING,
+    ConditionType.HALTED,
+    ConditionType.CHAMPION_REGRESSED,
+    ConditionType.NO_COMPUTE,
+)
+PLATEAU_ADVICE = STYLES[ConditionType.CANDIDATES_REJECTED].kind  # the id of a row that the trends already state
 FAILURE_CAUSES = frozenset({RentalEndCause.LEARNING_BROKEN, RentalEndCause.PROOF_FAILED})
 
 
 def recommend(inputs: SummaryInputs, games: Sequence[GameSummary], blockers: Mapping[str, str]) -> Recommendation:
     """Return the first recommendation that applies. `blockers` says why each blocked game is blocked."""
-    advice = build_advice(inputs.status)
+    problems = list_problems(inputs.status)
     active_games = [game for game in games if game.trend is not LearningTrend.PAUSED]
-    if fix := _fix_cluster(advice) or _fix_blocked_games(inputs, advice, blockers) or _fix_rental(inputs, active_games):
-        return fix
+    stage = find_rental_stage(inputs.ledger)
+    stop = _stop_at_plateau(inputs, active_games) if active_games else None
+    urgent = (
+        _fix_cluster(problems)
+        or _fix_blocked_games(inputs, problems, active_games, blockers)
+        or _fix_rental(inputs, active_games)
+        or (stop if stage is RentalStage.RUNNING else None)  # no warning costs as much as paying for nothing
+        or _fix_warning(inputs, problems)
+    )
+    if urgent is not None:
+        return urgent
     if not active_games:
         resume = Recommendation(action="resume", text="Resume a game: training is paused.", button=SETTINGS)
         return suggest_command(inputs, resume, "resume one", "config resume-game --data-dir {folder} GAME")
 
-    stage = find_rental_stage(inputs.ledger)
     if stage is RentalStage.STARTING and inputs.status.running:
         detail = "Each machine installs RingRift before it joins the cluster."
         text = "Wait: the rented machines are starting."
         return Recommendation(action="wait", text=text, detail=detail, button=MACHINES)
-    return _stop_at_plateau(inputs, active_games) or _continue(inputs, active_games, stage)
+    return stop or _continue(inputs, active_games, stage)
 
 
-def _fix_cluster(advice: Advice) -> Recommendation | None:
-    """Recommend fixing the problem that is severe enough to be the headline of the advice."""
-    problem = advice.headline_row
-    if problem is None or problem.id in BLOCKED_ADVICE:
+def _fix_cluster(problems: Sequence[AdviceEntry]) -> Recommendation | None:
+    """Recommend fixing a problem that stops the whole cluster, or that is critical."""
+    own = [problem for problem in problems if not problem.conditions[0].forwarded and not _blocks_learning(problem)]
+    fatal = [problem for type_ in FATAL_TYPES for problem in own if problem.conditions[0].type is type_]
+    critical = [problem for problem in own if problem.conditions[0].severity is Severity.CRITICAL]
+    return _fix_first([*fatal, *critical])
+
+
+def _fix_warning(inputs: SummaryInputs, problems: Sequence[AdviceEntry]) -> Recommendation | None:
+    """Recommend fixing the most costly of the remaining problems. What guests say about themselves does not count."""
+
+    def needs_fix(condition: Condition) -> bool:
+        is_from_guest = condition.forwarded and inputs.state.is_guest(condition.node)
+        return (
+            condition.needs_attention and condition.type is not ConditionType.CANDIDATES_REJECTED and not is_from_guest
+        )
+
+    return _fix_first([problem for problem in problems if needs_fix(problem.conditions[0])])
+
+
+def _fix_first(problems: Sequence[AdviceEntry]) -> Recommendation | None:
+    if not problems:
         return None
-    return Recommendation(
-        action="fix", text=problem.text, detail=problem.why, button=problem.remedy, covered_advice=(problem.id,)
-    )
+    row = problems[0].row
+    return Recommendation(action="fix", text=row.text, detail=row.why, button=row.remedy, covered_advice=(row.id,))
 
 
-def _fix_blocked_games(inputs: SummaryInputs, advice: Advice, blockers: Mapping[str, str]) -> Recommendation | None:
+def _blocks_learning(problem: AdviceEntry) -> bool:
+    condition = problem.conditions[0]
+    is_stuck = condition.type is ConditionType.WORK_STUCK and condition.subject in LEARNING
+    return not condition.forwarded and (is_stuck or condition.type in STALL_TYPES)
+
+
+def _fix_blocked_games(
+    inputs: SummaryInputs, problems: Sequence[AdviceEntry], games: Sequence[GameSummary], blockers: Mapping[str, str]
+) -> Recommendation | None:
+    """Recommend fixing the games that are blocked, or a kind of job that is stuck in every game."""
+
+    def stops_every_game(problem: AdviceEntry) -> bool:
+        # A promotion may only be waiting a few seconds for another node's file.
+        stopped_games = {condition.game for condition in problem.conditions if condition.subject != "promotion"}
+        return bool(games) and all(game.game in stopped_games for game in games)
+
     names = list(blockers)
-    problem = advice.headline_row or next((row for row in advice.advice if row.id in BLOCKED_ADVICE), None)
-    if not names and advice.headline_row is None:
+    blocking = list(filter(_blocks_learning, problems))
+    total_stops = list(filter(stops_every_game, blocking))
+    if not names and not total_stops:
         return None
 
+    problem = next((entry.row for entry in (*total_stops, *blocking)), None)
     if len(names) > 1:
         text = f"Fix this first: {len(names)} games are blocked."
     elif names:
@@ -146,10 +196,8 @@ def _continue(inputs: SummaryInputs, games: Sequence[GameSummary], stage: Rental
     else:
         reason = "it is too early to tell"
         details += [condition.message for condition in own_conditions(status, ConditionType.NO_IMPROVEMENT)]
-        details.append("There are too few tests to show further gains or a plateau.")
 
     ledger = inputs.ledger
-    efficiency = status.gpu_efficiency
     if stage.is_over:
         text = f"Add budget to continue: {reason}." if gaining else "Add only a small budget: the trend is unclear."
         # Unless Ctrl-C has closed the rental, a start with the same amount counts as a restart and renews nothing.
@@ -158,13 +206,10 @@ def _continue(inputs: SummaryInputs, games: Sequence[GameSummary], stage: Rental
         elif status.running and has_schedulable_workers(status):
             details.append("Until then, only your own machines are training.")
     elif not status.running:
-        text = f"Start the node again: {reason}."
+        text = "Continue training" if stage is RentalStage.NONE else "Start the node again"
+        text += f": {reason}." if gaining else "."
         if ledger is not None and ledger.rentals:
             details.append("Machines were still rented when it stopped; without it, they shut down at their deadline.")
-    elif efficiency is not None and efficiency.needs_attention:
-        text = "Fix this first: paid GPU time is being wasted."
-        detail = f"{efficiency.text} {efficiency.why} {efficiency.remedy}"
-        return Recommendation(action="fix", text=text, detail=detail, button=MACHINES, covered_advice=(WASTE_ADVICE,))
     else:
         text = f"Keep going: {reason}."
         if _is_training_the_bottleneck(inputs, games):
@@ -175,7 +220,10 @@ def _continue(inputs: SummaryInputs, games: Sequence[GameSummary], stage: Rental
         detail=" ".join(details),
         covered_advice=covered_advice,
     )
-    return _suggest_budget(inputs, recommendation, is_gaining=bool(gaining)) if stage.is_over else recommendation
+    if stage.is_over:
+        return _suggest_budget(inputs, recommendation, is_gaining=bool(gaining))
+    can_restart = not status.running and stage is RentalStage.NONE
+    return suggest_restart(inputs, recommendation, "continue") if can_restart else recommendation
 
 
 def _suggest_budget(inputs: SummaryInputs, recommendation: Recommendation, *, is_gaining: bool) -> Recommendation:

@@ -1,19 +1,17 @@
 """The records of `/summary`. Clients import them too."""
 
-import re
 from enum import StrEnum
 from typing import Literal
 
 from managers.report.diagnostics.advice_records import RemedyButton
-from managers.report.text_format import DAY_S, HOUR_S, MINUTE_S
 from managers.state.printable_line import Line, LongLine
 from managers.state.records.base import StateRecord
+from ringrift_core.durations import parse_duration_s
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult
 from ringrift_core.evaluation.ratings.gain_verdict import Verdict
 
 DEFAULT_PERIOD = "budget"
-PERIOD_UNITS_S = {"m": MINUTE_S, "h": HOUR_S, "d": DAY_S}
 
 
 class StrengthChange(StrEnum):
@@ -84,6 +82,10 @@ class GameSummary(StrengthComparison):
     trend: LearningTrend
     trend_text: Line
     dollars: float | None  # its estimated share of the period's cost; null if that was not recorded
+    is_tested: bool = True  # False: no net of the period has a verdict, so `change` says nothing about the training
+    has_untested_net: bool = False  # its newest net has no verdict
+    step_text: Line = ""  # what it is doing, in a word
+    test_share: float | None = None  # how far it has come towards its next test, 0 to 1; null while it is paused
 
 
 class SummaryStatement(StateRecord):
@@ -93,6 +95,23 @@ class SummaryStatement(StateRecord):
     detail: LongLine = ""
     command: LongLine = ""  # a command that the reader may want to run
     command_intro: Line = ""  # what that command is for, and on which node to run it
+
+
+class NextResult(StateRecord):
+    """When the next gauntlet of any game is expected to end."""
+
+    game: str
+    in_s: float
+    in_s_low: float | None
+    in_s_high: float | None
+
+
+class ProgressSummary(SummaryStatement):
+    """The work of all time, and the next result."""
+
+    games: int
+    nets: int
+    next_result: NextResult | None = None
 
 
 class CostSummary(SummaryStatement):
@@ -122,6 +141,7 @@ class ClusterSummary(StateRecord):
     cost: CostSummary
     recommendation: Recommendation
     games: tuple[GameSummary, ...]
+    progress: ProgressSummary | None = None  # nodes of 0.5.0 send none
 
 
 def parse_period(period: str) -> float | None:
@@ -131,9 +151,8 @@ def parse_period(period: str) -> float | None:
     """
     if period in {DEFAULT_PERIOD, "all"}:
         return None
-    match = re.fullmatch(r"([1-9][0-9]{0,3})([mhd])", period)
-    if match is None:
-        raise InvalidArgumentError(
-            f"unknown period {period[:40]!r}; use budget, all, or a duration like 90m, 12h or 7d"
-        )
-    return int(match[1]) * PERIOD_UNITS_S[match[2]]
+    try:
+        return parse_duration_s(period)
+    except InvalidArgumentError:
+        message = f"unknown period {period[:40]!r}; use budget, all, or a duration like 90m, 12h or 7d"
+        raise InvalidArgumentError(message) from None

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 
+from managers.report.status_records import ChampionStatus
 from managers.report.summary.records import (
     GameSummary,
     StrengthChange,
@@ -18,11 +19,13 @@ from managers.state.records.rating_lookups import (
     list_surviving_reigns,
     result_against_bundled,
 )
+from managers.state.records.tasks import AblationResult, OpponentResult
 from ringrift_core.evaluation.ratings.gain_verdict import Outcome
 from ringrift_core.evaluation.ratings.gains import judge_gain
 from ringrift_core.game.config_key import ConfigKey
 
 CURVE_POINTS_MAX = 24
+FIRST_OPPONENTS = {"heuristic": "the heuristic", "no_net": "the same search without a net"}  # by role in a gauntlet
 SINGLE_GAME_TEXTS = {
     StrengthChange.STRONGER: "{game} got stronger.",
     StrengthChange.WEAKER: "{game} got weaker.",
@@ -111,6 +114,9 @@ def describe_strength_changes(games: Sequence[GameSummary]) -> SummaryStatement:
     if all(game.change is StrengthChange.NO_CHAMPION for game in games):
         subject = games[0].game if len(games) == 1 else f"any of the {len(games)} games"
         return SummaryStatement(text=f"No champion yet for {subject}.")
+    untested = [game.game for game in games if not game.is_tested]
+    if len(untested) == len(games):
+        return SummaryStatement(text="No new net has been tested yet.")
 
     champion_count = sum(game.new_champions for game in games)
     details = [f"{count_with_noun(champion_count, 'new champion')}." if champion_count else "No new champions."]
@@ -130,6 +136,7 @@ def describe_strength_changes(games: Sequence[GameSummary]) -> SummaryStatement:
         "Weaker than before": [game.game for game in games if game.change is StrengthChange.WEAKER],
         "Below the bundled net": [game.game for game in games if game.now is not None and game.now.is_weaker],
         "Latest champion not rated yet": [game.game for game in games if game.has_unrated_champion],
+        "Not tested yet": untested if stronger else [],
     }
     details += [f"{caveat}: {join_names(names)}." for caveat, names in caveats.items() if names]
     if stronger:
@@ -137,9 +144,30 @@ def describe_strength_changes(games: Sequence[GameSummary]) -> SummaryStatement:
         text = f"{len(stronger)} of {len(games)} games got stronger{label}."
     elif all(game.now is None for game in games):
         text = "No champion has been rated against the bundled net yet."
+    elif untested:
+        text = f"No measured gain yet, with {len(games) - len(untested)} of {len(games)} games tested."
     else:
         text = "No game got measurably stronger."
     return SummaryStatement(text=text, detail=" ".join([*_describe_gains(stronger), *details]))
+
+
+def describe_first_wins(game: GameSummary, champion: ChampionStatus) -> SummaryStatement | None:
+    """Say whom a net from scratch has learned to beat. Return None if it has a gain, or is not behind."""
+    if game.change is not StrengthChange.BEHIND and game.now is not None:
+        return None
+    even_share = 1 / ConfigKey.parse(game.game).players
+    matchups: list[OpponentResult | AblationResult] = [*champion.win_rates, *champion.ablations]
+    shares = {matchup.opponent: matchup.share for matchup in matchups if matchup.low > even_share}
+    beaten = {name: shares[role] for role, name in FIRST_OPPONENTS.items() if role in shares}
+    if not beaten:
+        return None
+
+    wins = join_names([f"{100 * share:.0f} % against {name}" for name, share in beaten.items()])
+    goal = "" if game.now is None else f", against which it wins {100 * game.now.share:.0f} %"
+    return SummaryStatement(
+        text=f"{game.game} has learned to beat {next(iter(beaten))}.",
+        detail=f"Its champion wins {wins}. The next goal is the bundled net{goal}.",
+    )
 
 
 def _select_by_outcome(games: Sequence[GameSummary], outcome: Outcome) -> list[str]:

@@ -1,12 +1,19 @@
 """Lays out a summary as plain text, for terminals and notifications."""
 
-from managers.report.summary.records import ClusterSummary, SummaryStatement
+from managers.report.summary.records import ClusterSummary, RentalStage, SummaryStatement
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult
 
 
 def list_statements(summary: ClusterSummary) -> dict[str, SummaryStatement]:
-    """Return the three answers by their titles."""
-    return {"Strength": summary.strength, "Cost": summary.cost, "Next step": summary.recommendation}
+    """Return the answers by their titles. A cluster that has never rented has no cost."""
+    has_cost = summary.cost.stage is not RentalStage.NONE or summary.cost.dollars != 0
+    statements = {
+        "Strength": summary.strength,
+        "Progress": summary.progress,
+        "Cost": summary.cost if has_cost else None,
+        "Next step": summary.recommendation,
+    }
+    return {title: statement for title, statement in statements.items() if statement is not None}
 
 
 def format_win_rate(result: BundledNetResult) -> str:
@@ -16,7 +23,7 @@ def format_win_rate(result: BundledNetResult) -> str:
 
 
 def format_summary(summary: ClusterSummary) -> str:
-    """Format the three answers, followed by a line for each game that has a result."""
+    """Format the answers, followed by a line for each game that has a result."""
     lines = []
     for title, statement in list_statements(summary).items():
         lines.append(f"{title}: {statement.text} {statement.detail}".rstrip())

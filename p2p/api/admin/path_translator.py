@@ -37,7 +37,7 @@ INSTALL_S = 3.0  # how long a response waits for this node to install a new cham
 NOT_HERE_YET = "the net is now champion, but this node has not installed its file yet"
 OLD_LEADER_MESSAGE = (
     "the leader runs an older version of RingRift that cannot handle this request from another node: update it, "
-    "or send the request to it directly (`ringrift-p2p status` shows the leader)"
+    "or send the request to it directly (`ringrift status` shows the leader)"
 )
 # A leader that does not accept digests refuses them with one of these texts.
 OLD_LEADER_SIGNS = (b".pth: there is no such file", b"to_sha256")

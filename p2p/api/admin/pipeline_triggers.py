@@ -130,7 +130,7 @@ def pin_job_to_node(node: NodeFacade, command: Enqueue, target: str | None) -> E
     require_schema(node.state.schema_version, 2, "running a job on a chosen node")
     chosen = next((ranked for ranked in _rank_nodes_for_job(node, command) if target in {None, ranked.node}), None)
     if chosen is None:
-        raise RequestError(f"unknown node {target}; `ringrift-p2p nodes` lists them", 404)
+        raise RequestError(f"unknown node {target}; `ringrift nodes` lists them", 404)
     if chosen.unfit:
         raise RequestError(f"{chosen.node} cannot run a {command.task.kind} job: {chosen.unfit}", 409)
     return command.model_copy(update={"pinned_node": chosen.node})

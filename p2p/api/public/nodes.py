@@ -146,7 +146,7 @@ def require_member(source: NodeFacade, request: web.Request) -> str:
     """
     node = request.match_info["node"]
     if node not in source.state.members:
-        raise RequestError(f"unknown node {node}; `ringrift-p2p nodes` lists the members", 404)
+        raise RequestError(f"unknown node {node}; `ringrift nodes` lists the members", 404)
     return node
 
 

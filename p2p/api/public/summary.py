@@ -6,6 +6,7 @@ not respond in time, or runs a release without this route.
 
 from collections.abc import Callable
 from contextlib import suppress
+from urllib.parse import urlencode
 
 from aiohttp import web
 
@@ -35,7 +36,7 @@ def summary_handlers(
         status = source.board.status
         if status.leader_id is not None and queries.should_forward_to(request, status.leader_id):
             with suppress(RequestError):
-                path = f"/summary?period={period}"
+                path = f"/summary?{urlencode({'period': period})}"
                 return json_response(await queries.fetch_record(status.leader_id, path, ClusterSummary, LEADER_S))
 
         state = source.state

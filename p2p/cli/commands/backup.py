@@ -84,7 +84,7 @@ def restore(
     else:
         typer.echo(f"copied {result.copied} files; this folder now holds the cluster {result.cluster_id}")
         games = ["--game", ",".join(result.games)] if result.games and not result.has_settings else []
-        typer.echo(f"start it: {shlex.join(['ringrift-p2p', '--data-dir', str(folder.root), *games])}")
+        typer.echo(f"start it: {shlex.join(['ringrift', 'run-node', '--data-dir', str(folder.root), *games])}")
 
 
 def _run_backup(root: Path, target: Path, games_gb: float | None, *, is_quiet: bool) -> dict[str, object]:
@@ -123,7 +123,7 @@ def _print_restored_spending(restored: "RestoreResult") -> None:
         lines.append(f"machines that are assumed to have run on after the backup: {len(restored.rented_machines)}")
     lines += [
         "a node with an API key will destroy the old cluster's machines, so rehearse a restore without one",
-        "renting is off: check your provider's bill for later spending, then run `ringrift rent FILE`",
+        "renting is off: check your provider's bill for later spending, then run `ringrift rent` as before",
     ]
     typer.echo("\n".join(lines), err=True)
 
@@ -144,33 +144,17 @@ def _print_backup_check(verification: "BackupVerification") -> None:
 
 def _read_cluster_state(root: Path) -> "ClusterState":
     """Return the replicated state as the node in a folder knows it, running or not."""
-    from managers.machine.node_folder import NodeFolder
+    from managers.files.data_folders import is_backup
     from managers.state.state_machine import StateMachine
-    from p2p.cli.commands.loop import load_cli_settings, require_data_dir, run_coroutine
-    from p2p.membership.repair.quorum_recovery import lock_and_plan_recovery
-    from p2p.membership.repair.stopped_node import read_node_facts
-    from p2p.node.data_folder import ConsensusMode, detect_consensus_mode, open_stopped_node_state
     from p2p.transport.client.errors import NodeNotRunningError
     from p2p.transport.client.unix_socket import fetch_blocking
     from ringrift_core.errors import RingriftError
 
+    if is_backup(root):
+        raise RingriftError(f"{root} is itself a backup; to get a second one, copy the folder")
     try:
         return StateMachine().load(fetch_blocking(root, "GET", "/admin/state", timeout_s=STATE_S))
     except NodeNotRunningError:
-        settings = load_cli_settings(None, None, [], {"node.data_dir": str(root)}, None).settings
+        from p2p.cli.stored_node import load_stored_settings, read_stored_state
 
-    # The node is stopped. Where its state is stored depends on its role in the cluster.
-    folder = NodeFolder(root)
-    mode = detect_consensus_mode(folder, read_node_facts(folder)) if folder.node_state.exists() else ConsensusMode.ALONE
-    if mode is ConsensusMode.FOLLOWER and not folder.state_copy.exists():
-        raise RingriftError(f"{root} has no copy of the cluster's state yet: start its node, or back up another one")
-    if mode is not ConsensusMode.ALONE:
-        with lock_and_plan_recovery(root) as recovery_plan:
-            return recovery_plan.state
-    require_data_dir(settings)
-
-    async def read() -> "ClusterState":
-        async with open_stopped_node_state(settings) as consensus:
-            return consensus.state
-
-    return run_coroutine(read())
+        return read_stored_state(load_stored_settings(root))[0]

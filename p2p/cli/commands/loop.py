@@ -18,11 +18,11 @@ from p2p.cli.shared_options import (
     PlayersOption,
     ProfileOption,
     SetOption,
+    UntilTestedOption,
     compile_kernels,
 )
 
 if TYPE_CHECKING:
-    from managers.report.status_records import NodeStatus
     from managers.state.cluster_state import CommandResult
     from managers.state.commands import CommandPayload
     from p2p.node.running import NodeRunOptions
@@ -62,6 +62,7 @@ def loop(
     ] = None,
     plain: Annotated[bool, typer.Option("--plain", help="Print plain lines instead of a live display.")] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per line.")] = False,
+    until_tested: UntilTestedOption = False,
 ) -> None:
     """Play, train, test and promote nets until you stop it; continues where it left off."""
     if watch + status + halt + resume > 1:
@@ -83,12 +84,14 @@ def loop(
     elif watch:
         raise typer.Exit(watch_loop(loaded.settings, plain=plain, as_json=as_json))
     else:
+        from p2p.cli.views.ending import print_ending
         from p2p.node.running import NodeRunOptions
 
-        run_options = NodeRunOptions(minutes, champions)
-        raise typer.Exit(
-            run_foreground_node(loaded, run_options, plain=plain, as_json=as_json, prepare=compile_kernels)
-        )
+        run_options = NodeRunOptions(minutes, champions, tests_newest=until_tested, until_tested=until_tested)
+        code = run_foreground_node(loaded, run_options, plain=plain, as_json=as_json, prepare=compile_kernels)
+        if not as_json:
+            print_ending(loaded.settings)
+        raise typer.Exit(code)
 
 
 # ---- settings ----
@@ -151,18 +154,22 @@ def run_foreground_node(
     """Run a node in the foreground. Returns the exit code. Without `prepare` the first job compiles the kernels."""
     settings = loaded.settings
     require_no_running_loop(settings)
+    from managers.files.data_folders import is_backup
     from managers.log.disk import FolderInUseError
     from managers.machine.node_folder import NodeFolder
     from managers.machine.resource_monitor import explain_low_memory
     from managers.runtime.supervisor import ServiceFailedError
     from p2p.auth.token_credentials import load_credentials
     from p2p.cli.views.displays import JsonLinesDisplay, choose_display
-    from p2p.cli.views.status import LOOP_RENDERER
+    from p2p.cli.views.live_view import SummaryFeed
+    from p2p.cli.views.status import StatusRenderFunctions, summarize_game_configs
     from p2p.node.monitoring.coordination_log import log_to_folder
     from p2p.node.running import run_node
     from ringrift_core.config.environment import copy_environment
     from ringrift_core.errors import RingriftError
 
+    if is_backup(settings.node.data_dir):
+        raise RingriftError(f"{settings.node.data_dir} is a backup; make a data folder of it with `ringrift restore`")
     refusal = explain_low_memory(settings)
     if refusal is not None:
         raise RingriftError(refusal)
@@ -174,11 +181,12 @@ def run_foreground_node(
         typer.echo(f"warning: {conflict}", err=True)
     secrets = credentials.secret_texts()
     logs = NodeFolder(settings.node.data_dir.absolute()).logs
+    renderer = StatusRenderFunctions(SummaryFeed().render_node, summarize_game_configs, summary_s=60.0)
 
     try:
         with ExitStack() as stack:
             stack.enter_context(log_to_folder(logs, debug=settings.monitoring.debug, secrets=secrets))
-            display = choose_display(stack, LOOP_RENDERER, JsonLinesDisplay if as_json else None, plain=plain)
+            display = choose_display(stack, renderer, JsonLinesDisplay if as_json else None, plain=plain)
             # Keep loaded modules out of garbage collection: scanning them would stall the node for 0.1 s.
             gc.freeze()
             return run_coroutine(run_node(settings, limits, display, loaded.provenance))
@@ -211,20 +219,25 @@ def require_no_running_loop(settings: "Settings") -> None:
 def print_loop_status(settings: "Settings", *, as_json: bool) -> None:
     """Print the status of the loop. If no loop is running, build it from the state in the folder."""
     from managers.report.status_records import NodeStatus
+    from managers.report.summary.builder import build_summary
     from p2p.cli.console import make_console
+    from p2p.cli.node_commands.status import fetch_summary, render_node_status
+    from p2p.cli.stored_node import read_stored_node
     from p2p.cli.target_node import NodeTarget, call_node, parse_response
-    from p2p.cli.views.status import render_status
     from p2p.transport.client.errors import NodeUnreachable
 
+    node = NodeTarget(data_dir=settings.node.data_dir)
     try:
-        status = parse_response(NodeStatus, call_node(NodeTarget(data_dir=settings.node.data_dir), "/status"))
+        status = parse_response(NodeStatus, call_node(node, "/status"))
+        summary = None if as_json else fetch_summary(node, "/summary")
     except NodeUnreachable:
-        require_data_dir(settings)
-        status = run_coroutine(read_stored_status(settings))
+        stored = read_stored_node(settings)
+        status = stored.status
+        summary = build_summary(stored)
     if as_json:
         typer.echo(status.model_dump_json())
     else:
-        make_console().print(render_status(status))
+        make_console().print(render_node_status(status, summary), crop=False)
 
 
 def watch_loop(settings: "Settings", *, plain: bool, as_json: bool) -> int:
@@ -232,15 +245,16 @@ def watch_loop(settings: "Settings", *, plain: bool, as_json: bool) -> int:
     from managers.report.status_records import NodeStatus
     from p2p.cli.console import watch_status
     from p2p.cli.target_node import NodeTarget, parse_response
-    from p2p.cli.views.status import render_status
+    from p2p.cli.views.live_view import SummaryFeed
     from p2p.transport.client.errors import NodeUnreachable
 
     node = NodeTarget(data_dir=settings.node.data_dir)
+    summaries = SummaryFeed()
     pause_s = settings.monitoring.refresh_seconds
     try:
         watch_status(
             node,
-            lambda content: render_status(parse_response(NodeStatus, content)),
+            lambda content: summaries.render_node(parse_response(NodeStatus, content)),
             pause_s,
             as_json=as_json,
             plain=plain,
@@ -249,28 +263,6 @@ def watch_loop(settings: "Settings", *, plain: bool, as_json: bool) -> int:
         typer.echo(f"{error}; to see the last known state, run: ringrift loop --status", err=True)
         return NO_NODE
     return 0
-
-
-async def read_stored_status(settings: "Settings") -> "NodeStatus":
-    """Return the status from the state in the folder of a loop that does not run."""
-    from managers.report.node_status import StatusInputs, build_node_status
-    from managers.runtime.clock import SteadyClock
-    from managers.runtime.live_settings import resolve_settings
-    from p2p.node.data_folder import apply_stored_node_id, open_stopped_node_state
-
-    async with open_stopped_node_state(settings) as consensus:
-        state = consensus.state
-        founder = next(iter(state.members), None)
-        settings = resolve_settings(apply_stored_node_id(settings, founder), state)
-        member = state.members.get(settings.node.node_id)
-        inputs = StatusInputs(
-            state=state,
-            settings=settings,
-            now=SteadyClock(at_least=state.now)(),
-            games=tuple(sorted(state.learners)) or settings.games,
-            session=0 if member is None else member.session,
-        )
-        return build_node_status(inputs)
 
 
 def halt_or_resume_and_print(
@@ -303,10 +295,11 @@ def halt_or_resume(settings: "Settings", name: str, reason: str, url: str | None
         return response.changed, response.reason
 
     # No node is running, so write the command into its log.
-    require_data_dir(settings)
     from managers.state.commands import HaltAll, ResumeAll
     from p2p.api.admin.run_control import ADMIN
+    from p2p.cli.stored_node import require_data_dir
 
+    require_data_dir(settings)
     command = HaltAll(by=ADMIN, reason=reason) if name == "halt" else ResumeAll(by=ADMIN)
     result = run_coroutine(commit_command_offline(settings, command))
     return result.accepted, result.reason
@@ -325,16 +318,6 @@ async def commit_command_offline(settings: "Settings", payload: "CommandPayload"
         at = SteadyClock(at_least=consensus.state.now)()
         command = CommandEnvelope(client=f"command line/{secrets.token_hex(8)}", sequence=1, at=at, body=payload)
         return await consensus.propose(encode_command(command, consensus.state), COMMIT_S)
-
-
-def require_data_dir(settings: "Settings") -> None:
-    """Raise RingriftError if no loop has ever run in the folder, so that a mistyped name creates no new folder."""
-    from managers.machine.node_folder import NodeFolder
-    from ringrift_core.errors import RingriftError
-
-    folder = settings.node.data_dir.absolute()
-    if not NodeFolder(folder).log.exists():
-        raise RingriftError(f"{folder}: no loop has run there; use --data-dir to specify another folder")
 
 
 def run_coroutine(work: Coroutine[None, None, T]) -> T:

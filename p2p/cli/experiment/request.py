@@ -39,7 +39,7 @@ def expand_variants(assignments: Sequence[str]) -> list[dict[str, str]]:
 def build_request(share: str | None, budget: str | None, **fields: object) -> ExperimentRequest:
     """Return the request with the options that were given."""
     fields["share"] = None if share is None else parse_fraction(share)
-    fields["budget_s"] = None if budget is None else parse_budget_seconds(budget)
+    fields["budget_s"] = None if budget is None else parse_duration(budget)
     try:
         return ExperimentRequest.model_validate({name: value for name, value in fields.items() if value is not None})
     except ValidationError as error:
@@ -58,13 +58,3 @@ def parse_fraction(text: str) -> float:
     if not 0.01 <= share <= 1:
         raise typer.BadParameter(message)
     return share
-
-
-def parse_budget_seconds(text: str) -> float:
-    """Parse a duration such as 90m, 1h30m or 1.5h into seconds."""
-    text = text.lower().replace(" ", "")
-    decimal = re.fullmatch(r"([0-9]*[.][0-9]+)([dhms])", text)
-    if decimal is None:
-        return parse_duration(text)
-    number, unit = decimal.groups()
-    return float(number) * parse_duration(f"1{unit}")

@@ -3,7 +3,8 @@
 import json
 import time
 from contextlib import suppress
-from typing import Annotated
+from itertools import dropwhile
+from typing import TYPE_CHECKING, Annotated
 from urllib.parse import urlencode
 
 import typer
@@ -17,6 +18,9 @@ from p2p.cli.target_node import (
     resolve_node_target,
 )
 from p2p.transport.client.errors import NodeUnreachable
+
+if TYPE_CHECKING:
+    from managers.events.records import EventRow
 
 PAGE = 200  # most events that are requested at once
 PAUSE_S = 1.0  # pause before the next request when there was nothing new
@@ -89,10 +93,12 @@ def _print_events(node: NodeTarget, since: str | None, types: list[str], *, as_j
                 "number comes from another data folder",
                 err=True,
             )
-        lines = map(json.dumps, json.loads(content)["events"]) if as_json else map(format_event, page.events)
+        # A node that joins a cluster has always missed the events before that, which is not an incident.
+        events = list(page.events if count or not types else dropwhile(_is_gap, page.events))
+        lines = map(json.dumps, json.loads(content)["events"]) if as_json else map(format_event, events)
         for line in lines:
             typer.echo(line)
-        count += len(page.events)
+        count += len(events)
 
         previous_cursor = cursor
         cursor = page.next
@@ -100,6 +106,10 @@ def _print_events(node: NodeTarget, since: str | None, types: list[str], *, as_j
             if not follow:
                 return count
             time.sleep(PAUSE_S)
+
+
+def _is_gap(event: "EventRow") -> bool:
+    return event.type == "EVENTS_MISSED"
 
 
 def build_events_path(since: str | None, types: list[str]) -> str:

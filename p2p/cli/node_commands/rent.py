@@ -285,6 +285,7 @@ def run_machine_renter_node(
     import asyncio
 
     from p2p.cli.commands.loop import run_foreground_node
+    from p2p.cli.views.ending import print_ending
     from p2p.node.foreground_rental import accompany_rental, accompany_trial
     from p2p.node.running import NodeRunOptions
     from p2p.rental.sleep_inhibitor import inhibit_sleep, inhibitor_command
@@ -306,7 +307,10 @@ def run_machine_renter_node(
         else:
             typer.echo("keeping this machine awake; leave a laptop plugged in with its lid open", err=True)
         try:
-            return run_foreground_node(loaded, options, plain=True, as_json=as_json)
+            code = run_foreground_node(loaded, options, plain=trial is not None, as_json=as_json)
+            if trial is None and not as_json:
+                print_ending(loaded.settings)
+            return code
         finally:
             with suppress(StorageError, OSError):  # the node has reported a damaged ledger; the terminal may be closed
                 warn_machines_left(loaded, asyncio.run(ledger_file.read()))

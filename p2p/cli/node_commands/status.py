@@ -23,6 +23,7 @@ from ringrift_core.errors import RingriftError
 if TYPE_CHECKING:
     from rich.console import RenderableType
 
+    from managers.report.status_records import NodeStatus
     from managers.report.summary.records import ClusterSummary
 
 WATCH_S = 1.0  # pause between two requests; a node updates its status once a second
@@ -55,14 +56,19 @@ def status(
     def render(content: bytes) -> "RenderableType":
         from managers.report.status_records import NodeStatus
         from managers.report.summary.records import ClusterSummary
-        from p2p.cli.views.status import render_plans
+        from p2p.cli.views.live_view import render_live_view
+        from p2p.cli.views.status import render_header, render_jobs, render_plans
         from p2p.cli.views.summary import render_summary
 
         if only_summary:
             return render_summary(parse_response(ClusterSummary, content))
         if only_plans:
             return render_plans(parse_response(NodeStatus, content))
-        return render_node_status(content, _fetch_summary(node, summary_path))
+        node_status = parse_response(NodeStatus, content)
+        summary = fetch_summary(node, summary_path)
+        if watch:
+            return render_live_view(render_header(node_status), node_status, summary, [render_jobs(node_status)])
+        return render_node_status(node_status, summary)
 
     if watch:
         watch_status(node, render, WATCH_S, as_json=as_json, path=path)
@@ -72,7 +78,7 @@ def status(
         if as_json:
             typer.echo(content)
         else:
-            make_console().print(render(content))
+            make_console().print(render(content), crop=False)
 
 
 def _fetch_or_read_stored(node: NodeTarget, path: str) -> bytes:
@@ -89,7 +95,7 @@ def _fetch_or_read_stored(node: NodeTarget, path: str) -> bytes:
     return responder.handle_get(path)
 
 
-def _fetch_summary(node: NodeTarget, path: str) -> "ClusterSummary | None":
+def fetch_summary(node: NodeTarget, path: str) -> "ClusterSummary | None":
     """Request the summary. Return None if the node fails to build it, or does not offer it, like 0.4.0."""
     from managers.report.summary.records import ClusterSummary
 
@@ -103,19 +109,17 @@ def _fetch_summary(node: NodeTarget, path: str) -> "ClusterSummary | None":
         return None
 
 
-def render_node_status(content: bytes, summary: "ClusterSummary | None" = None) -> "RenderableType":
-    """Render the status of a node, what matters most first. Raises RingriftError if another version wrote it."""
+def render_node_status(status: "NodeStatus", summary: "ClusterSummary | None" = None) -> "RenderableType":
+    """Render the status of a node, what matters most first."""
     from rich.console import Group
     from rich.text import Text
 
-    from managers.report.status_records import NodeStatus
     from p2p.cli.views.status import format_node_role, render_advice, render_header, render_status_body
     from p2p.cli.views.summary import render_summary
 
-    status = parse_response(NodeStatus, content)
     role = Text(format_node_role(status))
     details = Group(*render_advice(status, summary), role, render_header(status), render_status_body(status))
-    return Group(details, Text(NO_SUMMARY, "dim")) if summary is None else Group(render_summary(summary), details)
+    return Group(details, Text(NO_SUMMARY, "dim")) if summary is None else Group(render_summary(summary), "", details)
 
 
 def probe(url: UrlOption = None, data_dir: FolderOption = None, live: LiveOption = False) -> None:

@@ -89,7 +89,7 @@ def use(
 
     root = data_dir.absolute()
     node = redeem_join_token(root, token, datetime.now(UTC).timestamp(), typer.echo)
-    typer.echo(f"this folder is ready for the node {node}; start it: ringrift-p2p --data-dir {root}")
+    typer.echo(f"this folder is ready for the node {node}; start it: ringrift run-node --data-dir {root}")
 
 
 def _print_tokens(content: bytes, *, as_json: bool) -> None:
@@ -105,7 +105,7 @@ def _print_tokens(content: bytes, *, as_json: bool) -> None:
         purpose = ", opens the dashboard" if row.get("look") else ""
         typer.echo(f"{one_line(str(row.get('node')))}{purpose}, until {expiry:%Y-%m-%d %H:%M} UTC")
         if token := row.get("token"):
-            command = "" if row.get("look") else "ringrift-p2p tokens use "
+            command = "" if row.get("look") else "ringrift tokens use "
             typer.echo(f"  {command}{one_line(str(token), TOKEN_CHARS_MAX)}")
     if not rows:
         typer.echo("no unused tokens")

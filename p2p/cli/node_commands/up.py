@@ -2,17 +2,18 @@
 
 import shlex
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from p2p.cli.program_paths import locate_program
-from p2p.cli.shared_options import GameListOption, ProfileOption, SetOption
+from p2p.cli.shared_options import GameListOption, ProfileOption, SetOption, UntilTestedOption
 
 if TYPE_CHECKING:
     from p2p.local_cluster.launch_plan import NodeLaunchPlan, SharedNodeOptions
@@ -24,7 +25,6 @@ if TYPE_CHECKING:
 FOLDER = Path("out/cluster")
 END_S = 15.0  # time that a node gets to stop, in addition to jobs.stop_seconds
 TOKEN_BYTES = 32
-PLAY_SIMS = 64  # the suggested `play` command searches as much as the gauntlet does
 
 
 def up(
@@ -51,6 +51,7 @@ def up(
     assignments: SetOption = None,
     plain: Annotated[bool, typer.Option("--plain", help="Print plain lines instead of a live display.")] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per line.")] = False,
+    until_tested: UntilTestedOption = False,
 ) -> None:
     """Run a cluster of several nodes on this machine until Ctrl-C; continues where it left off."""
     from p2p.cli.commands.loop import load_cli_settings, parse_game_options
@@ -82,7 +83,9 @@ def up(
             note = f"note: {leftover} is left over from a larger cluster and was not started; use --nodes to start it"
             typer.echo(note, err=True)
         spec = build_cluster_spec(loaded, plans, shared_options, minutes, until_champion=until_champion)
-        spec = replace(spec, stays=stay and sys.stdout.isatty())
+        spec = replace(spec, stays=stay and sys.stdout.isatty(), until_tested=until_tested)
+        if until_tested:
+            spec.arguments[plans[0].name].append("--test-newest")
         raise typer.Exit(run_and_display_cluster(spec, node.data_dir.absolute(), plain=plain, as_json=as_json))
 
 
@@ -220,17 +223,25 @@ def run_and_display_cluster(spec: "LocalClusterSpec", folder: Path, *, plain: bo
     import asyncio
     import resource
 
+    from managers.report.text_format import count_with_noun, format_short_duration, join_names
+    from p2p.cli.stored_node import load_stored_settings
     from p2p.cli.views.displays import choose_display
-    from p2p.cli.views.local_cluster import CLUSTER_RENDERER, ClusterJsonLinesDisplay, FinalJsonLine
+    from p2p.cli.views.ending import print_ending
+    from p2p.cli.views.live_view import SummaryFeed
+    from p2p.cli.views.local_cluster import ClusterJsonLinesDisplay, FinalJsonLine, render_cluster, summarize_cluster
+    from p2p.cli.views.status import StatusRenderFunctions
     from p2p.local_cluster.runner import run_cluster
     from p2p.node.monitoring.coordination_log import log_to_folder
 
+    renderer = StatusRenderFunctions(partial(render_cluster, summaries=SummaryFeed()), summarize_cluster, summary_s=5.0)
     with ExitStack() as stack:
         stack.enter_context(log_to_folder(folder / "logs", debug=False))
-        display = choose_display(stack, CLUSTER_RENDERER, ClusterJsonLinesDisplay if as_json else None, plain=plain)
+        display = choose_display(stack, renderer, ClusterJsonLinesDisplay if as_json else None, plain=plain)
         display.show_message(f"dashboard: {spec.plans[0].url}/dashboard (available as soon as the nodes have started)")
-        activity = f"training {', '.join(spec.games)}" if spec.names_games else "training"
-        display.show_message(f"{len(spec.plans)} nodes are {activity} in {folder}; press Ctrl-C to stop")
+        activity = f"training {join_names(spec.games)}" if spec.names_games else "training"
+        display.show_message(
+            f"{activity} on {count_with_noun(len(spec.plans), 'node')} in {folder}; press Ctrl-C to stop"
+        )
         if (first_node := spec.plans[0]).tls is not None:
             certificate = shlex.quote(str(first_node.tls[0]))
             command = f"{locate_program('ringrift')} status --url {first_node.url}"
@@ -251,7 +262,9 @@ def run_and_display_cluster(spec: "LocalClusterSpec", folder: Path, *, plain: bo
         )
         typer.echo(line.model_dump_json())
     else:
-        typer.echo("\n".join(format_final_summary(result, cpu_s, files)))
+        took = format_short_duration(result.seconds)
+        typer.echo(f"took {took}, and {format_short_duration(cpu_s)} of CPU time across all processes")
+        print_ending(load_stored_settings(spec.plans[0].folder))
     return result.code
 
 
@@ -265,22 +278,3 @@ def list_champion_files(spec: "LocalClusterSpec", result: "LocalClusterResult") 
         if folders:
             files[game] = tuple(str(folder / "models" / f"canonical_{game}.pth") for folder in folders)
     return files
-
-
-def format_final_summary(result: "LocalClusterResult", cpu_s: float, files: Mapping[str, tuple[str, ...]]) -> list[str]:
-    """Format the final lines: the time taken, the champions' files, how to play them, and their strength."""
-    from managers.report.learning.champion_strength import describe_champions
-    from managers.report.text_format import format_short_duration
-
-    wall_time = format_short_duration(result.seconds)
-    cpu_time = format_short_duration(cpu_s)
-    lines = [f"took {wall_time}, and {cpu_time} of CPU time across all processes"]
-    for game, paths in files.items():
-        lines += [f"champion of {game}: {path}" for path in paths]
-    for game, paths in files.items():
-        agents = shlex.quote(f"human,{paths[0]}:{PLAY_SIMS}")
-        lines.append(f"play against it: {locate_program('ringrift')} play --game {game} --agents {agents}")
-    status = result.view.leader_status
-    if status is not None:
-        lines += describe_champions(status)
-    return lines

@@ -57,9 +57,9 @@ def recover(data_dir: StoppedNodeOption = Path(), yes: YesOption = False) -> Non
         f"this node now forms the new cluster {recovery.cluster_id} by itself; "
         f"its old data is kept in {recovery.archived}"
     )
-    typer.echo(f"start it: ringrift-p2p --data-dir {root}, with --port and your other options")
+    typer.echo(f"start it: ringrift run-node --data-dir {root}, with --port and your other options")
     typer.echo(
-        "for every other node of the old cluster that still exists: stop it, run ringrift-p2p voters leave --data-dir "
+        "for every other node of the old cluster that still exists: stop it, run ringrift voters leave --data-dir "
         "FOLDER, then start it with --peers and the address of this one"
     )
 

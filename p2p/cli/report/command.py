@@ -4,6 +4,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Annotated
+from urllib.parse import urlencode
 
 import typer
 
@@ -47,7 +48,7 @@ def report(
     status = parse_response(NodeStatus, status_json)
     recorder = ResponseRecorder(fetch, BYTES_MAX - len(build_report_page(status.at, {})))
     recorder.store_if_fits("status", status_json)
-    summary = recorder.fetch_and_store(ClusterSummary, "summary", f"?period={period}")
+    summary = recorder.fetch_and_store(ClusterSummary, "summary", f"?{urlencode({'period': period})}")
     capture_dashboard_responses(recorder, status)
 
     content = build_report_page(status.at, recorder.responses)
@@ -59,7 +60,7 @@ def report(
     if recorder.left_out:
         typer.echo(f"left out: {recorder.left_out} older games and logs, because of the size or time limit")
     if summary is not None:
-        make_console().print("", render_summary(summary))
+        make_console().print("", render_summary(summary), crop=False)
 
 
 def live_or_offline_fetcher(node: NodeTarget) -> Callable[[str], bytes]:

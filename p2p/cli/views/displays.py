@@ -136,32 +136,24 @@ class LiveDisplay(Generic[StatusT]):
         self._writer = writer
         self._view: Callable[[StatusT], RenderableType] = view
         self._live = Live(Text("starting"), console=console, auto_refresh=False, transient=True)
-        self._last: StatusT | None = None
 
     def __enter__(self) -> Self:
         self._writer.enqueue(lambda: self._live.start(refresh=True))
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._writer.enqueue(self._stop_and_print_last)
+        self._writer.enqueue(self._live.stop)
 
     def show_outcome(self, _outcome: ActivityLine) -> None:
         """Do nothing: the status that is shown next contains the outcome."""
 
     def show_status(self, status: StatusT, /) -> None:
         """Redraw the display."""
-        self._last = status
         self._writer.enqueue(lambda: self._live.update(self._view(status), refresh=True))
 
     def show_message(self, text: str) -> None:
         """Print a message above the display. It gets no line breaks, so that a command or URL in it can be copied."""
         self._writer.enqueue(lambda: self._live.console.print(Text(one_line(text)), soft_wrap=True))
-
-    def _stop_and_print_last(self) -> None:
-        """Stop redrawing and leave the last state on the terminal."""
-        self._live.stop()
-        if self._last is not None:
-            self._live.console.print(self._view(self._last))
 
 
 def choose_display(

@@ -8,25 +8,14 @@ from pydantic import Field
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from managers.events.records import short_digest
-from managers.report.status_records import NodeStatus
-from managers.report.text_format import format_short_duration
+from managers.report.text_format import count_with_noun, format_short_duration
 from managers.state.printable_line import one_line
 from managers.state.records.base import StateRecord
 from p2p.cli.program_paths import add_program_paths, locate_program
 from p2p.cli.views.displays import BackgroundWriter, JsonLinesDisplay
+from p2p.cli.views.live_view import SummaryFeed, render_live_view
 from p2p.cli.views.responsive_table import DASH, TerminalTable
-from p2p.cli.views.status import (
-    RECENT_MAX,
-    StatusRenderFunctions,
-    format_activity_line,
-    format_next_milestones,
-    format_wait_reasons,
-    game_configs_table,
-    render_advice,
-    render_section,
-    summarize_game_configs,
-)
+from p2p.cli.views.status import render_section, summarize_game_configs
 from p2p.local_cluster.status_snapshot import (
     LocalClusterSnapshot,
     LocalNodeSnapshot,
@@ -36,7 +25,7 @@ from p2p.local_cluster.status_snapshot import (
 )
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult
 
-COLUMNS = ("node", "role", "address", "alive", "cores", "jobs", "games/h", "installed", "restarts")
+COLUMNS = ("node", "role", "address", "alive", "cores", "jobs", "games/h", "restarts")
 NUMERIC_COLUMNS = frozenset({"cores", "jobs", "games/h", "restarts"})
 STARTING = "starting the nodes"
 BUSY_MAX = 8  # most running jobs that are shown
@@ -49,24 +38,17 @@ LIVENESS_LABELS = {
 REPEAT_S = 5.0  # the cluster's JSON line is repeated at this interval while nothing changes
 
 
-def render_cluster(view: LocalClusterSnapshot) -> RenderableType:
+def render_cluster(view: LocalClusterSnapshot, summaries: SummaryFeed) -> RenderableType:
     """Render the whole cluster."""
+    leader = view.leader_status
     if view.is_starting:
         return Group(_render_header(view), Text(STARTING))
-    leader = view.leader_status
-    parts: list[RenderableType] = [_render_header(view)]
-    if leader is not None:
-        parts += [Text(add_program_paths(advice.plain), advice.style) for advice in render_advice(leader)]
-        parts.append(game_configs_table(leader))
-        parts.append(render_section("expected", format_next_milestones(leader)))
-        parts.append(render_section("busy", list(_format_running_jobs(view))))
-    parts += [_render_nodes_table(view), render_section("leader", [describe_leader(view)])]
-    parts.append(render_section("waiting", _format_wait_reasons(view, leader)))
-    if leader is not None:
-        parts.append(
-            render_section("recent", [format_activity_line(outcome) for outcome in leader.recent[-RECENT_MAX:]])
-        )
-    return Group(*parts)
+    nodes = Group(_render_nodes_table(view), render_section("leader", [describe_leader(view)]))
+    if leader is None:
+        return Group(_render_header(view), nodes)
+    missing = list(describe_missing_champions(view)) if view.goal and leader.champions else []
+    details = [render_section("missing", missing), render_section("busy", list(_format_running_jobs(view))), nodes]
+    return render_live_view(_render_header(view), leader, summaries.latest(leader), details)
 
 
 def describe_leader(view: LocalClusterSnapshot) -> str:
@@ -115,10 +97,8 @@ def _liveness_label(node: LocalNodeSnapshot) -> str:
 
 
 def _render_header(view: LocalClusterSnapshot) -> Text:
-    header = Text(f"RingRift local cluster of {len(view.nodes)}", "bold")
-    rate = "" if view.games_per_s is None else f", {view.games_per_s:.2f} games/s"
-    goal_text = f", until there is {view.goal}" if view.goal else ""
-    header.append(f"  up {format_short_duration(view.uptime_s)}{rate}{goal_text}", "dim")
+    header = Text(f"RingRift on {count_with_noun(len(view.nodes), 'node')}", "bold")
+    header.append(f"  up {format_short_duration(view.uptime_s)}, {view.nodes[0].plan.url}/dashboard", "dim")
     if view.ready:
         header.append(f"\n{view.ready}", "bold magenta")
     leader = view.leader_status
@@ -133,14 +113,9 @@ def _format_running_jobs(view: LocalClusterSnapshot) -> Iterator[str]:
     """Yield a line for each running job, with the progress that its own node reports. Selfplay comes last."""
     node_jobs = [(node.plan.name, job) for node in view.nodes for job in running_jobs(node)]
     node_jobs.sort(key=lambda node_job: node_job[1].kind == "selfplay")
+    if view.kernels:
+        yield view.kernels
     yield from (f"{name}: {job.kind} of {job.game}: {job.progress or 'starting'}" for name, job in node_jobs[:BUSY_MAX])
-
-
-def _format_wait_reasons(view: LocalClusterSnapshot, leader: NodeStatus | None) -> list[str]:
-    lines = list(describe_missing_champions(view)) if view.goal else []
-    if leader is not None:
-        lines += map(add_program_paths, format_wait_reasons(leader))
-    return [*lines, view.kernels] if view.kernels else lines
 
 
 def _render_nodes_table(view: LocalClusterSnapshot) -> TerminalTable:
@@ -158,7 +133,6 @@ def _installed_champions(view: LocalClusterSnapshot, node: LocalNodeSnapshot) ->
 def _format_node_cells(view: LocalClusterSnapshot, node: LocalNodeSnapshot) -> tuple[str, ...]:
     status = node.status
     rate = view.games_per_h(node)
-    nets = map(short_digest, _installed_champions(view, node).values())
     return (
         node.plan.name,
         DASH if status is None else status.role,
@@ -167,12 +141,8 @@ def _format_node_cells(view: LocalClusterSnapshot, node: LocalNodeSnapshot) -> t
         f"{node.plan.cores}",
         f"{len(running_jobs(node))}",
         DASH if rate is None else f"{rate:.0f}",
-        " ".join(nets) or DASH,
         f"{node.restarts}",
     )
-
-
-CLUSTER_RENDERER = StatusRenderFunctions(render_cluster, summarize_cluster, summary_s=5.0)
 
 
 class NodeJsonLine(StateRecord):

@@ -1,7 +1,5 @@
-"""Renders a status for a terminal: headline, champions, forecasts, waits, jobs and events."""
+"""Renders a status for a terminal: problems, champions, jobs and events."""
 
-import re
-from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -11,16 +9,18 @@ from rich.console import Group, RenderableType
 from rich.table import Table as Grid
 from rich.text import Text
 
-from managers.events.records import ActivityLine, short_digest
+from managers.events.records import ActivityLine
 from managers.report.diagnostics.advice import FROM_SCRATCH_HINT, build_advice, is_starting_from_scratch
-from managers.report.diagnostics.problems import LEARNING
+from managers.report.diagnostics.problems import champion_label, own_conditions
 from managers.report.diagnostics.status_adapter import restore_conditions
 from managers.report.learning.strength_text import describe_strength, format_champion_elo
 from managers.report.status_records import ChampionStatus, GameStatus, JobStatusRow, NodeStatus
 from managers.report.summary.records import ClusterSummary
 from managers.report.text_format import format_short_duration
+from managers.runtime.condition import ConditionType
 from managers.state.printable_line import one_line
 from managers.state.records.tasks import AblationResult, OpponentResult
+from p2p.cli.program_paths import add_program_paths
 from p2p.cli.views.responsive_table import DASH, TerminalTable
 from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult
@@ -30,7 +30,6 @@ if TYPE_CHECKING:
 
 RECENT_MAX = 8  # how many of the latest outcomes are shown
 JOBS_SHOWN_MAX = 20
-WAITS_SHOWN_MAX = 12
 ADVICE_SHOWN_MAX = 5
 STYLES = {"bad": "bold red", "warn": "yellow", "news": "bold", "quiet": "bold"}
 PROGRESS_LINES = 5  # plain output reports each step towards the next champion this many times
@@ -47,11 +46,6 @@ class StatusRenderFunctions(Generic[StatusT]):
     summary_s: float  # interval at which the summary is checked for changes
 
 
-def render_status(status: NodeStatus) -> RenderableType:
-    """Render a whole status."""
-    return Group(render_header(status), *render_advice(status), render_status_body(status))
-
-
 def render_plans(status: NodeStatus) -> RenderableType:
     """Render the plan of each game that is being trained."""
     plans = [Group(Text(game.game, "bold"), render_section("", list(game.plan))) for game in status.games if game.plan]
@@ -59,22 +53,18 @@ def render_plans(status: NodeStatus) -> RenderableType:
 
 
 def render_status_body(status: NodeStatus) -> RenderableType:
-    """Render the champions, what is expected and what waits, the jobs and the latest outcomes."""
-    parts: list[RenderableType] = [game_configs_table(status)]
+    """Render the champions that the cluster has trained, the jobs and the latest outcomes."""
+    parts: list[RenderableType] = [game_configs_table(status)] if any(map(_has_own_champion, status.games)) else []
     efficiency = status.gpu_efficiency
     if efficiency is not None and not efficiency.needs_attention:  # otherwise the advice has it
         parts.append(render_section("rented", [f"{efficiency.text} {efficiency.why}".strip()]))
-    games_by_pace = defaultdict[str, list[str]](list)
-    for game in status.games:
-        games_by_pace[game.pace].append(game.game)
-    pace_lines = [f"{', '.join(games)}: {pace}" for pace, games in games_by_pace.items() if pace]
-    parts += [render_section("learning", pace_lines), render_section("expected", format_next_milestones(status))]
-    parts.append(render_section("waiting", format_wait_reasons(status)))
-    if status.jobs:
-        parts.append(_render_jobs_table(status))
-    parts.append(render_section("recent", [format_activity_line(outcome) for outcome in status.recent[-RECENT_MAX:]]))
-    parts += [Text(f"note: {one_line(note)}", "dim") for note in status.notes]
-    return Group(*parts)
+    notes = [Text(f"note: {one_line(note)}", "dim") for note in status.notes]
+    return Group(*parts, render_jobs(status), render_recent(status), *notes)
+
+
+def render_recent(status: NodeStatus) -> RenderableType:
+    """Render the latest outcomes."""
+    return render_section("recent", [format_activity_line(outcome) for outcome in status.recent[-RECENT_MAX:]])
 
 
 def format_activity_line(outcome: ActivityLine) -> str:
@@ -97,12 +87,9 @@ def _summary_dedup_key(game: GameStatus) -> Hashable:
 
 
 def _summarize_game_config(game: GameStatus) -> str:
-    champion = game.champion
-    parts = [] if champion is None else [f"champion {describe_strength(champion, short_digest(champion.sha256))}"]
+    parts = [] if game.champion is None else [f"champion {describe_strength(game.champion)}"]
     parts.append(game.training if game.step is None else game.step.text)
-    if game.games_per_h:
-        parts.append(f"{game.games_per_h:,.0f} games/h")
-    parts += [milestone.text for milestone in game.milestones[:1]]
+    parts += [milestone.text for milestone in game.milestones if milestone.what == "verdict"]
     return f"{game.game}: {'; '.join(parts)}"
 
 
@@ -132,24 +119,22 @@ def render_header(status: NodeStatus) -> Text:
 
 
 def render_advice(status: NodeStatus, summary: ClusterSummary | None = None) -> Iterator[Text]:
-    """Render the headline, the problems and their costs, as in `/advice`. What `summary` has said is left out."""
-    advice = build_advice(restore_conditions(status))
-    headline = advice.headline
+    """Render the problems and their costs, without what `summary` has said. Without one, a headline comes first."""
+    advice = build_advice(restore_conditions(status) if summary is None else status)
     if summary is None:
-        shows_headline = status.running
-        other_rows = [row for row in advice.advice if not (shows_headline and row is advice.headline_row)]
-        # The headline of a plateau quotes the most costly problem, which follows anyway.
-        if headline.id == "standstill" and other_rows:
-            headline = headline.model_copy(update={"second": ""})
+        other_rows = [row for row in advice.advice if row is not advice.headline_row]
+        # A headline may quote the most costly problem, which follows anyway.
+        is_repeated = any(advice.headline.second.startswith(row.text) for row in other_rows)
+        headline = advice.headline.text if is_repeated else f"{advice.headline.text} {advice.headline.second}"
+        yield Text(one_line(add_program_paths(headline)), STYLES[advice.headline.level])
     else:
-        shows_headline = headline.id.startswith("rollback")  # a rollback has no row
         other_rows = [row for row in advice.advice if row.id not in summary.recommendation.covered_advice]
+        for rollback in own_conditions(status, ConditionType.CHAMPION_ROLLED_BACK):  # a rollback has no row
+            yield Text(one_line(f"{rollback.message} {rollback.detail}"), STYLES["bad"])
 
-    if shows_headline:
-        yield Text(one_line(f"{headline.text} {headline.second}"), STYLES[headline.level])
     for row in other_rows[:ADVICE_SHOWN_MAX]:
         cost = f" It costs {row.cost}." if row.cost else ""
-        yield Text(one_line(f"{row.text} {row.why}{cost}"), STYLES[row.level])
+        yield Text(one_line(add_program_paths(f"{row.text} {row.why}{cost}")), STYLES[row.level])
     hidden_count = len(other_rows) - ADVICE_SHOWN_MAX + advice.more
     if hidden_count > 0:
         yield Text(f"More advice ({hidden_count} not shown): see the dashboard, or /advice.", "dim")
@@ -158,28 +143,18 @@ def render_advice(status: NodeStatus, summary: ClusterSummary | None = None) -> 
 
 
 def game_configs_table(status: NodeStatus) -> TerminalTable:
-    """Return a table with a row per configuration."""
-    table = TerminalTable("game", "champion", "vs bundled", "Elo", "won against", "games", "per h", "newest", "reuse")
-    for game in status.games:
+    """Return a table with a row for each champion, except the bundled nets."""
+    table = TerminalTable("game", "champion", "Elo", "won against")
+    for game in filter(_has_own_champion, status.games):
         champion = game.champion
-        table.add_row(
-            f"{game.game} (paused)" if game.paused else game.game,
-            f"none ({game.phase})" if champion is None else _format_champion(champion),
-            DASH if champion is None else format_bundled_result(champion.vs_bundled),
-            DASH if champion is None else format_elo(champion),
-            DASH if champion is None else _format_win_rates(champion),
-            f"{game.games + game.unsaved_games}",
-            DASH if game.games_per_h is None else f"{game.games_per_h:.0f}",
-            DASH if game.freshness_h is None else f"{format_short_duration(3600 * game.freshness_h)} ago",
-            f"{game.rows_per_new_row:.1f}",
-        )
+        assert champion is not None
+        origin = "" if champion.kind == "gate" else f" ({champion.kind})"
+        table.add_row(game.game, champion_label(champion) + origin, format_elo(champion), _format_win_rates(champion))
     return table
 
 
-def _format_champion(champion: ChampionStatus) -> str:
-    """Name a champion by its version and digest, and say how it was promoted unless that was by a gauntlet."""
-    origin = "" if champion.kind == "gate" else f", {champion.kind}"
-    return f"v{champion.version} ({short_digest(champion.sha256)}{origin})"
+def _has_own_champion(game: GameStatus) -> bool:
+    return game.champion is not None and game.champion.kind != "bundled"
 
 
 def _format_win_rates(champion: ChampionStatus) -> list[str]:
@@ -192,32 +167,6 @@ def _format_share(result: OpponentResult | AblationResult | BundledNetResult) ->
     return f"{100 * result.share:.0f} % ({100 * result.low:.0f}-{100 * result.high:.0f})"
 
 
-def format_next_milestones(status: NodeStatus) -> list[str]:
-    """Format the next expected milestones, with one line per game. A game whose work is stuck has no forecast."""
-    stuck_games = {wait.game for wait in status.waits if wait.is_trouble and wait.what in LEARNING}
-    return [
-        f"{game.game}: " + "; ".join(milestone.text for milestone in game.milestones)
-        for game in status.games
-        if game.milestones and game.game not in stuck_games
-    ]
-
-
-def format_wait_reasons(status: NodeStatus) -> list[str]:
-    """Format a line for each piece of work that is waiting, with the reason."""
-    game_count_texts = {game.game: game.step.text for game in status.games if game.step and game.step.number == 0}
-    lines = []
-    for wait in status.waits:
-        if wait.is_trouble:  # the advice has it
-            continue
-        # The leader counts only saved games, while the rest of the display includes those of running jobs.
-        reason = (
-            game_count_texts.get(wait.game, wait.why) if re.fullmatch(r"\d+ of \d+ new games", wait.why) else wait.why
-        )
-        lines.append(f"{wait.game}: {wait.what}: {reason}")
-    hidden_count = len(lines) - WAITS_SHOWN_MAX
-    return lines[:WAITS_SHOWN_MAX] + ([f"and {hidden_count} more"] if hidden_count > 0 else [])
-
-
 def render_section(title: str, lines: list[str]) -> RenderableType:
     """Render lines next to a title."""
     table = Grid.grid(padding=(0, 1, 0, 0))
@@ -228,7 +177,10 @@ def render_section(title: str, lines: list[str]) -> RenderableType:
     return table
 
 
-def _render_jobs_table(status: NodeStatus) -> TerminalTable:
+def render_jobs(status: NodeStatus) -> RenderableType:
+    """Render the active jobs, if there are any."""
+    if not status.jobs:
+        return Group()
     table = TerminalTable("job", "status", "progress", "CPU s", "MiB", right={"CPU s", "MiB"})
     for job in status.jobs[:JOBS_SHOWN_MAX]:
         table.add_row(*_format_job_cells(job))
@@ -255,6 +207,3 @@ def format_node_role(status: NodeStatus) -> str:
     if status.cluster_id is not None:
         parts.append(f"cluster {status.cluster_id}")
     return one_line(", ".join(parts))
-
-
-LOOP_RENDERER = StatusRenderFunctions(render_status, summarize_game_configs, summary_s=60.0)

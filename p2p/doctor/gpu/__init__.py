@@ -1,4 +1,4 @@
-"""`ringrift-p2p doctor --gpu`: measures real jobs on each GPU, compares them with the bare net, and names the causes.
+"""`ringrift doctor --gpu`: measures real jobs on each GPU, compares them with the bare net, and names the causes.
 
 Open first: benchmark.py, which sets the order of the measurements. job_runner.py runs the
 jobs as a node does, and workload_meter.py and monitors.py measure them. bare_net.py is the program

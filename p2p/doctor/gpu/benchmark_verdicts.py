@@ -141,7 +141,7 @@ def explain_gpu_underuse(name: str, gpu: GpuMeasurement, busy: float, report: Gp
         return fail(name, text, REPORT_BUG)
     if throughput.jobs < jobs_wanted:
         text = f"only {jobs} of {jobs_wanted} had started; a node keeps adding jobs until the GPU is full"
-        return fail(name, text, "run `ringrift-p2p doctor` beside a running node to see the GPU's load")
+        return fail(name, text, "run `ringrift doctor` beside a running node to see the GPU's load")
 
     # Every allowed job runs and uses its core. Extrapolate linearly to the load that would pass.
     cores_needed = ceil(throughput.jobs * SELFPLAY_BUSY / max(busy, 0.01))
@@ -264,7 +264,7 @@ def report_foreign_gpu_use(name: str, gpu: GpuMeasurement) -> Iterator[Condition
     if not descriptions:
         descriptions.append(f"an unidentified program is using {used_bytes / GB:.1f} GB of GPU memory")
     text = f"{', '.join(descriptions)}; the GPU was {load:.0%} busy before this test"
-    yield fail(name, text, "stop the program; to pause a RingRift node: ringrift-p2p nodes pause NODE --for 15m")
+    yield fail(name, text, "stop the program; to pause a RingRift node: ringrift nodes pause NODE --for 15m")
 
 
 def format_utilization(work: JobThroughput, busy: float) -> str:

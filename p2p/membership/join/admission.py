@@ -213,7 +213,7 @@ class JoinAdmission:
         if member.public_key not in {"", record.public_key}:
             text = (
                 f"the name {record.node} is already in use: choose another (--node-id), or restore that node's "
-                f"identity/node.key; if its data is lost, run `ringrift-p2p nodes remove {record.node}` on a member"
+                f"identity/node.key; if its data is lost, run `ringrift nodes remove {record.node}` on a member"
             )
             return Refusal("other_key", 409, text)
         if member.session >= record.session:

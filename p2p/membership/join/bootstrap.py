@@ -7,7 +7,7 @@ node may found it. So two ids can never both have a majority of one list, whatev
 Before it founds the cluster, a proposer may give up its id for that of an existing cluster, or of a proposer with a
 smaller name. Then the id is never founded, and nodes that had adopted it may adopt another one once the proposer's
 `NodeInfo` shows this. The weak spot: if a proposer disappears permanently before it founds the cluster, the user must
-remove the adopted id from the other nodes (`ringrift-p2p voters forget-id`).
+remove the adopted id from the other nodes (`ringrift voters forget-id`).
 
 Among the nodes that reach each other, the one with the smallest name proposes: at once if all peers have responded,
 otherwise after a delay. The others follow in turn. If a peer is in a cluster already, the node joins that one.
@@ -319,16 +319,21 @@ class ClusterBootstrap:
             return self._query_due_peers(now, None) if proposers_id is None else self._request_id_save(proposers_id)
 
         if self.adopted is not None:
+            repair = "; if that node is permanently gone, run: ringrift voters forget-id"
             self.waits_for = (
                 f"for {self.adopted.proposer} to create the cluster {self.adopted.cluster_id}, which this node "
-                f"has adopted{self._describe_errors()}; if that node is permanently gone, run: "
-                "ringrift-p2p voters forget-id"
+                f"has adopted{self._describe_errors()}{repair if self._is_proposer_missing(infos) else ''}"
             )
         elif self.quorum == 0:
             self.waits_for = f"for its peers to form a cluster{self._describe_unreached()}"
         elif self._is_turn_to_propose(infos, now):
             return self._propose_cluster_id(infos) or self._query_due_peers(now, None)
         return self._query_due_peers(now, self.adopted)
+
+    def _is_proposer_missing(self, infos: Mapping[str, NodeInfo]) -> bool:
+        """Whether every peer has been queried, and the node whose id this one has adopted is not among them."""
+        has_heard_all = all(peer.info is not None or peer.error for peer in self._peers.values())
+        return self.adopted is not None and has_heard_all and self.adopted.proposer not in {*infos, self.inputs.node}
 
     def _fresh_peer_infos(self, now: float) -> Mapping[str, NodeInfo]:
         """Return the latest info of each other node that has responded recently, by node name."""
@@ -382,7 +387,7 @@ class ClusterBootstrap:
             cluster_names = ", ".join(sorted(clusters))
             reason = "this one has adopted " + candidate_ids[0] if adopted is not None else "they are never merged"
             self.waits_for = (
-                f"for you to choose a cluster: the peers are in {cluster_names}; {reason} (ringrift-p2p doctor)"
+                f"for you to choose a cluster: the peers are in {cluster_names}; {reason} (ringrift doctor)"
             )
             return []
 

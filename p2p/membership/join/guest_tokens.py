@@ -124,7 +124,7 @@ def redeem_join_token(
     """
     if token.strip().startswith(VIEW_TOKEN_PREFIX):
         raise RingriftError(
-            "this token only opens the dashboard; create one for a machine with `ringrift-p2p tokens create`"
+            "this token only opens the dashboard; create one for a machine with `ringrift tokens create`"
         )
     try:
         content = node_key.decode_base64url(token.strip().removeprefix(JOIN_TOKEN_PREFIX))
@@ -132,12 +132,12 @@ def redeem_join_token(
         key = node_key.encode_key_file(node_key.decode_base64url(invitation.key))
     except (ValidationError, ValueError):
         raise RingriftError(
-            "this is not a valid token from `ringrift-p2p tokens create`, or part of it is missing"
+            "this is not a valid token from `ringrift tokens create`, or part of it is missing"
         ) from None
     if invitation.expires_at is not None and invitation.expires_at <= now:
         raise RingriftError(
             f"this token expired on {format_utc_time(invitation.expires_at)}; ask the cluster's owner for a new token "
-            "(ringrift-p2p tokens create)"
+            "(ringrift tokens create)"
         )
 
     # Only the folder of another guest may be reused.

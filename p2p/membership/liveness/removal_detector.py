@@ -89,7 +89,7 @@ class OwnRemovalDetector:
 def describe_removed_node(node: str, data_dir: Path) -> str:
     """Return a message for the user of a removed node: what has happened, and how the node can join again."""
     return (
-        f"{node} was removed from its cluster and will not rejoin automatically; to rejoin, run: ringrift-p2p "
+        f"{node} was removed from its cluster and will not rejoin automatically; to rejoin, run: ringrift "
         f"voters leave --data-dir {data_dir}, then start it with --peers"
     )
 
@@ -98,7 +98,7 @@ def describe_removed_guest(node: str, data_dir: Path) -> str:
     """Return the message for the user of a removed guest, which cannot tell why it was removed."""
     return (
         f"{node} was removed from its cluster: its token expired or was revoked, or the machine was offline for too "
-        "long; ask the cluster's owner for a new token (ringrift-p2p tokens create), then run: ringrift-p2p tokens use "
+        "long; ask the cluster's owner for a new token (ringrift tokens create), then run: ringrift tokens use "
         f"TOKEN --data-dir {data_dir}"
     )
 

@@ -98,7 +98,7 @@ def lock_adopted_id(root: Path) -> Iterator[ForgettableClusterId | None]:
         if CLUSTER_ID_FACT in facts or (folder.log.exists() and any(folder.log.iterdir())):
             raise RingriftError(
                 f"{folder.log} holds the log of a cluster that has already started, so its id cannot be "
-                f"forgotten; to leave that cluster permanently: ringrift-p2p voters leave --data-dir {folder.root}"
+                f"forgotten; to leave that cluster permanently: ringrift voters leave --data-dir {folder.root}"
             )
         adoption = parse_adopted_id(facts)
         yield None if adoption is None else ForgettableClusterId(folder, adoption)

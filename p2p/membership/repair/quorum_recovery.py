@@ -152,7 +152,7 @@ def lock_and_plan_recovery(root: Path) -> Iterator[RecoveryPlan]:
         else:
             raise RingriftError(
                 f"{root}: this node has no state to recover from: run the recovery on another node, preferably a "
-                "voter (see ringrift-p2p voters list), or leave the cluster: ringrift-p2p voters leave"
+                "voter (see ringrift voters list), or leave the cluster: ringrift voters leave"
             )
 
 

@@ -1,7 +1,6 @@
 """SocketClient: calls the node that runs in a data folder, through its Unix socket."""
 
 import json
-import os
 import shlex
 import socket
 import time
@@ -19,7 +18,6 @@ from p2p.transport.socket_path import read_socket_record
 from ringrift_core.config.environment import copy_environment, read_secret
 from ringrift_core.errors import RingriftError
 
-FIRST_NODE = "node-1"  # the subfolder of the first node of `ringrift up`
 # After these error codes nothing was done, and the request may succeed with the user's token.
 NEEDS_TOKEN_CODES = {"not_leader", "no_credential"}
 
@@ -90,11 +88,7 @@ class SocketClient(NodeClient):
 
     def _describe_missing_node(self) -> str:
         folder = self.data_dir.absolute()
-        first_node = folder / FIRST_NODE
-        if os.path.isdir(first_node):  # Path.is_dir would raise an error in a folder of another user.
-            remedy = f"it holds a local cluster, so use --data-dir {shlex.quote(str(first_node))}"
-        else:
-            remedy = f"check --data-dir, or start one: ringrift run-node --data-dir {shlex.quote(str(folder))}"
+        remedy = f"check --data-dir, or start one: ringrift run-node --data-dir {shlex.quote(str(folder))}"
         return f"no node is running in {folder}; {remedy}"
 
 

@@ -30,7 +30,7 @@ class MigrationReport:
         """One warning that lists the mapped and ignored settings and the advice, if there are any."""
         if not (self.mapped or self.ignored):
             return (f"{self.file}: {'; '.join(self.advice)}",) if self.advice else ()
-        command = f"ringrift-p2p config convert {shlex.quote(self.file)}"
+        command = f"ringrift config convert {shlex.quote(self.file)}"
         return (f"{self.file}: {'; '.join(self.summarize())}; `{command}` writes a copy in the current format",)
 
     def summarize(self) -> list[str]:

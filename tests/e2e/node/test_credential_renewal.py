@@ -169,7 +169,7 @@ def test_a_removed_guest_is_told_to_take_a_new_token_and_rejoins_from_its_folder
         finally:
             guest.kill()
             guest.wait()
-        assert "then run: ringrift-p2p tokens use TOKEN" in (cluster.folder / f"{name}.log").read_text()
+        assert "then run: ringrift tokens use TOKEN" in (cluster.folder / f"{name}.log").read_text()
 
 
 def test_serve_reloads_its_certificate_and_tokens_and_survives_sighup(cluster, monkeypatch):

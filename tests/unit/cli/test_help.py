@@ -64,3 +64,13 @@ def test_both_spellings_give_the_same_message_and_exit_code(tmp_path, line, exit
 
 def test_scripts_that_read_the_help_find_every_panel_of_commands_by_its_first_word():
     assert {title.split()[0] for panels in HELP_PANELS.values() for title in panels} == {"Commands"}
+
+
+def test_a_terminal_gets_one_screen_that_says_how_to_list_all_commands(capsys, monkeypatch):
+    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+    main.app(["--help"], standalone_mode=False)
+    lines = capsys.readouterr().out.splitlines()
+    assert len(lines) < 24
+    assert max(map(len, lines)) <= 80
+    assert "--help-all" in lines[-1]
+    assert "verify-traces" in CliRunner().invoke(main.app, ["--help-all"]).output

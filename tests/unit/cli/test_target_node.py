@@ -67,12 +67,6 @@ def test_where_no_node_answers_it_is_said_what_to_do(tmp_path: Path):
         call_node(NodeTarget(data_dir=tmp_path), "/status")
 
 
-def test_the_folder_of_a_local_cluster_points_to_its_first_node(tmp_path: Path):
-    (tmp_path / "node-1").mkdir()
-    with pytest.raises(NodeUnreachable, match=f"local cluster, so use --data-dir {tmp_path}/node-1$"):
-        call_node(NodeTarget(data_dir=tmp_path), "/status")
-
-
 def test_the_token_is_the_one_of_the_environment():
     with RecordedNode({"GET /jobs": {"jobs": []}}) as node:
         assert (

@@ -91,7 +91,6 @@ def test_a_stopped_run_keeps_shards_that_the_node_deletes(node, shards, tmp_path
     [
         ("train", "specify either"),
         ("shards ls . --data-dir node-1", "specify either"),
-        ("shards ls --data-dir .", "use node-1"),
         ("shards ls --data-dir missing", "not the data folder"),
         ("curve --data-dir node-1", "no matches yet"),
         ("train --data-dir node-1 --game hex8_2p", f"only of {GAME}"),

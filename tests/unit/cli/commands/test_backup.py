@@ -69,8 +69,8 @@ def test_a_check_says_what_it_found_and_what_it_cannot_find(cli, stub):
 def test_a_folder_without_a_state_is_not_backed_up_as_an_empty_cluster(cli, stub, tmp_path):
     assert "no loop has run there" in cli("backup drive", 2).stderr
     write_file(NodeFolder(tmp_path).node_state)
-    stub("p2p.membership.repair.stopped_node.read_node_facts", {})
-    stub("p2p.node.data_folder.detect_consensus_mode", ConsensusMode.FOLLOWER)
+    stub("p2p.cli.stored_node.read_node_facts", {})
+    stub("p2p.cli.stored_node.detect_consensus_mode", ConsensusMode.FOLLOWER)
     assert "no copy of the cluster's state" in cli("backup drive", 2).stderr
 
 

@@ -171,7 +171,7 @@ def test_a_remote_halt_goes_only_to_that_node(cli, node):
 
 def test_the_status_of_a_running_loop_is_shown_once_or_until_it_stops(cli, node, clock):
     node.responses["GET /status"] = [PLAIN, PLAIN, {"seq": 1}, {"seq": 2}, DOWN, KeyboardInterrupt()]
-    assert cli("loop --status").stdout.startswith("RingRift loop gpu-1")
+    assert "RingRift loop gpu-1" in cli("loop --status").stdout
     assert json.loads(cli("loop --status --json").stdout)["node_id"] == "gpu-1"
 
     watched = cli("loop --watch --json --set monitoring.refresh_seconds=4", 3)

@@ -26,13 +26,14 @@ def _soon(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "seconds"), [("90m", 5400), ("1h30m", 5400), ("2h", 7200), ("45s", 45), ("1d12h", 129_600)]
+    ("text", "seconds"),
+    [("90m", 5400), ("1h30m", 5400), ("2h", 7200), ("45s", 45), ("1.5h", 5400), ("1H 30M", 5400), ("1d12h", 129_600)],
 )
 def test_a_duration_is_read(text: str, seconds: float):
     assert parse_duration(text) == seconds
 
 
-@pytest.mark.parametrize("text", ["", "90", "0h", "30m1h", "1.5h", "-1h", "٣h", "2 h", "1e9h"])
+@pytest.mark.parametrize("text", ["", "90", "0h", "30m1h", "1,5h", "-1h", "٣h", "1e9h"])
 def test_what_is_no_duration_is_refused_with_an_example(text: str):
     with pytest.raises(typer.BadParameter, match="1h30m"):
         parse_duration(text)

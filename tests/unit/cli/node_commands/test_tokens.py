@@ -37,7 +37,7 @@ def test_tokens_are_made_listed_and_revoked():
         }
     ) as node:
         made = typed(node, "create", "--for", "24h", "--uses", "1")
-        assert made == "guest.0123abcd, until 2023-11-14 22:13 UTC\n  ringrift-p2p tokens use rr1.abc\n"
+        assert made == "guest.0123abcd, until 2023-11-14 22:13 UTC\n  ringrift tokens use rr1.abc\n"
         assert node.requests[-1].body == {"for_s": 86_400.0, "uses": 1}
         assert typed(node, "list") == "guest.0123abcd, until 2023-11-14 22:13 UTC\n"
         assert typed(node, "revoke", "guest.0123abcd") == "guest.0123abcd was removed; its name can be used again\n"
@@ -59,7 +59,9 @@ def test_an_expired_token_is_refused(tmp_path):
 
 def test_a_redeemed_token_is_followed_by_the_start_command(cli, stub, tmp_path):
     stub("p2p.membership.join.guest_tokens.redeem_join_token", "guest.0123abcd")
-    assert cli("tokens use rr1.abc").stdout.endswith(f"guest.0123abcd; start it: ringrift-p2p --data-dir {tmp_path}\n")
+    assert cli("tokens use rr1.abc").stdout.endswith(
+        f"guest.0123abcd; start it: ringrift run-node --data-dir {tmp_path}\n"
+    )
 
 
 def test_json_is_the_response_of_the_node(cli, node):

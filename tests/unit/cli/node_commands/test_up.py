@@ -11,16 +11,18 @@ from types import SimpleNamespace
 import pytest
 from cryptography import x509
 
+from managers.machine.node_folder import NodeFolder
 from p2p.cli.node_commands.up import (
     describe_replaced_settings,
     ensure_certificate,
     ensure_cluster_token,
     find_unused_node_folders,
-    format_final_summary,
     lock_cluster_folder,
     reject_custom_certificate,
     require_free_ports,
 )
+from p2p.cli.stored_node import load_stored_settings
+from p2p.cli.views.ending import print_ending
 from p2p.local_cluster.certificate import ensure_certificate_files
 from p2p.local_cluster.launch_plan import NodeLaunchPlan, plan_nodes
 from p2p.local_cluster.runner import LocalClusterResult
@@ -29,6 +31,7 @@ from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.loading import load_settings
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.errors import RingriftError
+from tests.support.builders.cluster_state import GAME, NODE, A, single_node
 from tests.unit.cli.harness import write_file
 
 
@@ -84,20 +87,8 @@ def test_certificates_are_refused(tmp_path: Path):
         reject_custom_certificate(NodeSettings(tls_cert=tmp_path / "a", tls_key=tmp_path / "b"))
 
 
-def test_the_last_words_name_the_files_and_how_to_play(monkeypatch):
-    monkeypatch.setenv("PATH", sysconfig.get_path("scripts"))
-    ending = LocalClusterResult(0, True, 600.0, LocalClusterSnapshot((), ("hex8_2p",), 600.0))
-    words = format_final_summary(ending, 900.0, {"hex8_2p": ("/a/canonical_hex8_2p.pth", "/b/canonical_hex8_2p.pth")})
-    assert words[0] == "took 10 min, and 15 min of CPU time across all processes"
-    assert words[1:3] == [
-        "champion of hex8_2p: /a/canonical_hex8_2p.pth",
-        "champion of hex8_2p: /b/canonical_hex8_2p.pth",
-    ]
-    assert words[3] == "play against it: ringrift play --game hex8_2p --agents human,/a/canonical_hex8_2p.pth:64"
-
-
 @pytest.mark.parametrize("folder_on_path", ["my venv", "another venv", "empty"])
-def test_the_command_to_play_can_be_pasted_into_a_shell(tmp_path, monkeypatch, folder_on_path):
+def test_the_commands_of_the_ending_can_be_pasted_into_a_shell(tmp_path, monkeypatch, stub, capsys, folder_on_path):
     for folder, script in (("my venv", 'printf "%s\\n" "$@"'), ("another venv", "exit 1")):
         program = tmp_path / folder / "ringrift"
         program.parent.mkdir()
@@ -106,10 +97,17 @@ def test_the_command_to_play_can_be_pasted_into_a_shell(tmp_path, monkeypatch, f
     monkeypatch.setattr(sysconfig, "get_path", lambda _name: tmp_path / "my venv")
     monkeypatch.setenv("PATH", str(tmp_path / folder_on_path))
 
-    result = LocalClusterResult(0, True, 1.0, LocalClusterSnapshot((), ("hex8_2p",), 1.0))
-    line = format_final_summary(result, 1.0, {"hex8_2p": ("/Ann's $nets/a.pth",)})[-1]
-    arguments = subprocess.check_output(["/bin/sh", "-c", line.removeprefix("play against it: ")], text=True)
-    assert arguments.splitlines() == ["play", "--game", "hex8_2p", "--agents", "human,/Ann's $nets/a.pth:64"]
+    folder = tmp_path / "Ann's $nets" / "node-1"
+    NodeFolder(folder).log.mkdir(parents=True)
+    cluster = single_node()
+    cluster.add_champion(A)
+    stub("p2p.cli.stored_node.read_stored_state", (cluster.state, NODE))
+    print_ending(load_stored_settings(folder))
+
+    commands = [line for line in capsys.readouterr().out.splitlines() if line.startswith("  ") and "ringrift" in line]
+    play, resume = (subprocess.check_output(["/bin/sh", "-c", line], text=True).splitlines() for line in commands)
+    assert play == ["play", "--game", GAME, "--agents", f"human,{folder}/models/canonical_{GAME}.pth:64"]
+    assert resume == ["up", "--data-dir", str(folder.parent), "--nodes", "1"]
 
 
 def test_settings_of_the_file_that_up_replaces_are_named(tmp_path):
@@ -146,7 +144,7 @@ def test_up_shares_the_cores_and_says_where_the_cluster_is(cli, clusters, tmp_pa
 
     dashboard, activity, duration = result.stdout.splitlines()
     assert "http://127.0.0.1:9000/dashboard" in dashboard
-    assert activity.startswith("3 nodes are training hex8_3p in")
+    assert activity.startswith("training hex8_3p on 3 nodes in")
     assert "34 s of CPU time" in duration
     assert "node.node_id\nnote: node-9 is left over" in result.stderr
 

@@ -10,18 +10,17 @@ from p2p.cli.report.stopped_node import load_offline_node
 from p2p.node.data_folder import ConsensusMode
 from ringrift_core.errors import RingriftError
 from tests.support.builders.cluster_state import NODE, OTHER_GAME, A, single_node
+from tests.support.builders.stored_cluster import StoredCluster
 from tests.unit.cli.harness import write_file
 
-MODULE = "p2p.cli.report.stopped_node"
+MODULE = "p2p.cli.stored_node"
 
 
-@pytest.mark.parametrize("subfolder", ["node-1", ""])
-def test_a_member_shows_its_nets_even_with_a_damaged_ledger(stub, compiled, tmp_path, capsys, subfolder):
+def test_a_member_shows_its_nets_even_with_a_damaged_ledger(stub, compiled, tmp_path, capsys):
     cluster = single_node()
     cluster.add_champion(A, OTHER_GAME)
-    cluster.configure({"seed": 9})
-    (tmp_path / "node-1").mkdir()
-    folder = NodeFolder(tmp_path / subfolder)
+    cluster.configure({"seed": 9, "games": [OTHER_GAME]})
+    folder = NodeFolder(tmp_path)
     folder.log.mkdir()
     write_file(folder.node_state)
     write_file(folder.rental, "damaged")
@@ -30,9 +29,9 @@ def test_a_member_shows_its_nets_even_with_a_damaged_ledger(stub, compiled, tmp_
     stub(f"{MODULE}.lock_and_plan_recovery", nullcontext(cluster))
 
     responder = load_offline_node(tmp_path)
-    assert "lacks the latest costs" in capsys.readouterr().err
-    assert (responder.status.node_id, responder.settings.seed) == (NODE, 9)
-    assert [game.game for game in responder.status.games] == [OTHER_GAME]
+    assert "the latest costs are missing" in capsys.readouterr().err
+    assert (responder.stored.status.node_id, responder.stored.settings.seed) == (NODE, 9)
+    assert [game.game for game in responder.stored.status.games] == [OTHER_GAME]
     assert json.loads(responder.handle_get(f"/models/{A}/gate"))["outcome"] == "passed"
     assert len(json.loads(responder.handle_get(f"/curves/{OTHER_GAME}"))["runs"]) == 1
     with pytest.raises(RingriftError, match="not stored in its folder"):
@@ -44,3 +43,15 @@ def test_a_mistyped_folder_is_not_created(tmp_path):
     with pytest.raises(RingriftError, match="no loop has run there"):
         load_offline_node(tmp_path / "typo")
     assert list(tmp_path.iterdir()) == []
+
+
+def test_a_backup_has_a_summary_but_no_node_starts_in_it(cli, tmp_path):
+    cluster = StoredCluster(tmp_path)
+    cluster.force_promote(cluster.upload())
+    cluster.rent()
+    cluster.charge(3600)
+    cluster.back_up()
+    summary = json.loads(cli("status --summary --json --data-dir drive").stdout)
+    assert (summary["games"][0]["new_champions"], summary["cost"]["dollars"] > 0) == (1, True)
+    assert "is a backup" in cli("loop --data-dir drive", 2).stderr
+    assert "is itself a backup" in cli("backup copy --data-dir drive", 2).stderr

@@ -14,7 +14,7 @@ RENDERER = StatusRenderFunctions(str, lambda status: {status.uptime_s: str(statu
 pytestmark = pytest.mark.usefixtures("complete_output")
 
 
-def test_a_terminal_is_redrawn_and_keeps_its_messages_and_the_last_status(monkeypatch, capsys):
+def test_a_terminal_is_redrawn_and_keeps_only_its_messages(monkeypatch, capsys):
     for name, value in {"TTY_COMPATIBLE": "1", "FORCE_COLOR": "1", "TERM": "xterm", "COLUMNS": "80"}.items():
         monkeypatch.setenv(name, value)
     with ExitStack() as stack:
@@ -27,7 +27,8 @@ def test_a_terminal_is_redrawn_and_keeps_its_messages_and_the_last_status(monkey
     while_live, afterwards = capsys.readouterr().out.split("\x1b[?25h")  # shows the cursor again
     assert "first" in while_live
     assert "a message\n" in while_live
-    assert afterwards.endswith("last\n")
+    assert "last" in while_live
+    assert "last" not in afterwards
 
 
 def test_plain_progress_is_printed_at_most_once_per_interval():

@@ -13,16 +13,17 @@ from managers.cluster.heartbeat_table import NodesSnapshot
 from managers.events.records import ActivityLine
 from managers.events.transition_text import describe_transitions
 from managers.report.node_status import StatusInputs, build_node_status
-from managers.report.status_lists import WaitReasonRow
 from managers.report.status_records import CandidateStage, JobStatusRow, NetInstallStatus, NodeStatus
 from managers.state.commands import HaltAll, Join
 from p2p.cli.views.displays import BackgroundWriter, PlainTextDisplay
+from p2p.cli.views.live_view import SummaryFeed
 from p2p.cli.views.local_cluster import (
-    CLUSTER_RENDERER,
     REPEAT_S,
     ClusterJsonLinesDisplay,
     render_cluster,
+    summarize_cluster,
 )
+from p2p.cli.views.status import StatusRenderFunctions
 from p2p.local_cluster.launch_plan import plan_nodes
 from p2p.local_cluster.status_snapshot import (
     ActivityLineDeduplicator,
@@ -38,6 +39,7 @@ from tests.unit.cli.harness import job_row, render_lines
 
 PLANS = plan_nodes(NodeSettings(data_dir=Path("/data/c")), 3, 4, many_hosts=True)
 CHAMPION = digest(1)
+CLUSTER_RENDERER = StatusRenderFunctions(lambda view: render_cluster(view, SummaryFeed()), summarize_cluster, 5.0)
 
 
 def said(name: str, *, has: bool = True, **more: object) -> NodeStatus:
@@ -75,7 +77,7 @@ def sight(*statuses: NodeStatus | None, aim: str = "a champion on every node", *
 
 def shown(found: LocalClusterSnapshot) -> list[str]:
     console = Console(file=io.StringIO(), width=140, color_system=None)
-    console.print(render_cluster(found))
+    console.print(CLUSTER_RENDERER.view(found))
     assert isinstance(console.file, io.StringIO)
     return [line.rstrip() for line in console.file.getvalue().splitlines()]
 
@@ -85,16 +87,16 @@ def test_outcomes_stand_before_the_nodes_and_what_is_missing_is_named():
     follower = said("node-1", has=False, jobs=(training("node-2", ""),))
     lines = shown(sight(follower, leading, None))
     text = "\n".join(lines)
-    assert lines[0].startswith("RingRift local cluster of 3  up 2 min, 0.30 games/s")
+    assert lines[0].startswith("RingRift on 3 nodes  up 2 min, http://127.0.0.1:8770/dashboard")
     assert text.index("1410 ± 30") < text.index("node-2: training of hex8_2p: step 3 of 9, loss 1.250")
     assert "node-1: training" not in text
-    assert text.index("loss 1.250") < text.index("127.0.0.1:8770")
+    assert text.index("loss 1.250") < text.rindex("127.0.0.1:8770")
     rows = {line.split()[0]: line.split() for line in lines if "127.0.0." in line}
-    assert rows["node-1"][1:] == ["follower", "127.0.0.1:8770", "yes", "2", "0", "360", "-", "0"]
-    assert rows["node-2"][1:] == ["leader", "127.0.0.2:8770", "yes", "1", "1", "360", CHAMPION[:10], "0"]
-    assert rows["node-3"][1:] == ["-", "127.0.0.3:8770", "restarting", "1", "0", "360", "-", "2"]
+    assert rows["node-1"][1:] == ["follower", "127.0.0.1:8770", "yes", "2", "0", "360", "0"]
+    assert rows["node-2"][1:] == ["leader", "127.0.0.2:8770", "yes", "1", "1", "360", "0"]
+    assert rows["node-3"][1:] == ["-", "127.0.0.3:8770", "restarting", "1", "0", "360", "2"]
     assert "leader    node-2, epoch 5" in lines
-    assert f"waiting   the {GAME} champion {CHAMPION[:10]} is not installed on node-1, node-3" in lines
+    assert f"missing   the {GAME} champion {CHAMPION[:10]} is not installed on node-1, node-3" in lines
 
 
 def test_the_cluster_is_told_of_by_the_node_that_leads_whoever_has_the_highest_epoch():
@@ -241,7 +243,7 @@ def test_the_games_of_the_cluster_replace_the_default_once_a_node_responds():
     assert replace(sight(said("node-1"), None, None), games=default).cluster_games == (GAME,)
 
 
-def test_the_live_view_has_the_goal_a_halt_the_waits_and_the_latest_outcomes():
+def test_the_live_view_has_a_halt_the_compiler_and_the_latest_outcomes():
     cluster = single_node()
     cluster.do(HaltAll(by="admin", reason="repairs"))
     leader = said(
@@ -249,18 +251,15 @@ def test_the_live_view_has_the_goal_a_halt_the_waits_and_the_latest_outcomes():
         halt=cluster.state.halt,
         data_dir="/my data",
         term=3,
-        waits=(WaitReasonRow(game=GAME, what="training", why="no core"),),
         recent=(ActivityLine(at=3.0, event="e", weight="outcome", text="a new net"),),
         jobs=(job_row(node="node-1"), job_row(node="node-1", kind="gauntlet", status="queued")),
     )
-    lines = render_lines(render_cluster(sight(leader, None, None, ready="Play it now", kernels="compiling")))
-    assert lines[0].endswith("until there is a champion on every node")
+    lines = render_lines(CLUSTER_RENDERER.view(sight(leader, None, None, ready="Play it now", kernels="compiling")))
     assert lines[1] == "Play it now"
     assert lines[2].endswith("loop --resume --data-dir '/my data'`")
-    assert any(line.startswith(f"expected {GAME}") for line in lines)
-    assert [line for line in lines if "node-1: " in line] == [f"busy node-1: selfplay of {GAME}: starting"]
+    assert "busy compiling" in lines
+    assert [line for line in lines if "node-1: " in line] == [f"node-1: selfplay of {GAME}: starting"]
     assert "leader node-2, epoch 5, term 3" in lines
-    assert lines[-3:-1] == [f"{GAME}: training: no core", "compiling"]
     assert lines[-1].endswith("a new net")
 
 

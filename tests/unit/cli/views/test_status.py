@@ -15,19 +15,19 @@ from managers.promotion.installer import champion_file_condition
 from managers.report.diagnostics.advice import FROM_SCRATCH_HINT
 from managers.report.diagnostics.advice_records import Advice
 from managers.report.node_status import JobActivity, StatusInputs, build_node_status
-from managers.report.status_lists import WaitReasonRow
-from managers.report.status_records import CandidateStage, NodeStatus, PredictedMilestone
+from managers.report.status_records import NodeStatus, PredictedMilestone
+from managers.runtime.condition import Condition, ConditionType
 from managers.state.commands import HaltAll
 from managers.state.ports import JobUsage
+from p2p.cli.node_commands.status import render_node_status
 from p2p.cli.views import status as status_view
 from p2p.cli.views.displays import (
     WAITING_MAX,
     BackgroundWriter,
     JsonLinesDisplay,
-    LiveDisplay,
     PlainTextDisplay,
 )
-from p2p.cli.views.status import LOOP_RENDERER, render_status
+from p2p.cli.views.status import StatusRenderFunctions, summarize_game_configs
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from tests.support.builders.champion_ratings import rate_champion
@@ -36,11 +36,12 @@ from tests.support.builders.statuses import PLAIN, champion_status, game_status
 from tests.unit.cli.harness import job_row, render_lines
 
 SETTINGS = Settings(node=NodeSettings(node_id="here"))
+LOOP_RENDERER = StatusRenderFunctions(render_node_status, summarize_game_configs, 60.0)
 
 
 def shown(status: NodeStatus) -> str:
     console = Console(file=io.StringIO(), width=120, color_system=None)
-    console.print(render_status(status))
+    console.print(render_node_status(status))
     assert isinstance(console.file, io.StringIO)
     return console.file.getvalue()
 
@@ -72,13 +73,10 @@ def test_outcomes_stand_first():
         )
     )
     lines = [line.rstrip() for line in text.splitlines()]
-    assert lines[0].startswith("RingRift loop here  process 77, up 3 min, seq ")
-    assert lines[1].startswith(f"Training {GAME}: champion v1 wins 38 % against the bundled net")
-    assert " ".join(lines[3].split()) == "game champion vs bundled Elo won against games per h newest reuse"
-    assert lines[4].split()[:7] == [GAME, "v1", "(0000000000)", "38", "%", "(31-45)", "1410"]
-    assert "heuristic 75 % (60-90)" in lines[4]
-    assert any(line.startswith("expected  hex8_2p: next training starts in") for line in lines)
-    assert f"waiting   hex8_2p: training: {status(loop).games[0].step.text}" in lines, "the same count everywhere"
+    assert lines[0].startswith(f"Training {GAME}: champion v1 wins 38 % against the bundled net")
+    assert "RingRift loop here  process 77, up 3 min, seq " in text
+    row = next(line for line in lines if line.startswith(GAME))
+    assert " ".join(row.split()).startswith(f"{GAME} v1 1410 ± 40 heuristic 75 % (60-90)")
     assert any("31 games" in line and line.split()[-2:] == ["12", "300"] for line in lines)
 
 
@@ -101,7 +99,7 @@ def test_what_a_person_should_look_at_stands_above_the_table():
             ),
         )
     )
-    assert text.index("halted by admin: a test; resume with `ringrift loop --resume`") < text.index("champion")
+    assert text.index("halted by admin: a test; resume with `ringrift loop --resume`") < text.index("won against")
     assert text.index(
         "The installed champion of hex8_2p on here is damaged. Canonical file has another digest."
     ) < text.index("won against")
@@ -115,7 +113,7 @@ def test_a_state_without_a_loop_says_so():
 def test_nothing_that_is_shown_steers_the_terminal():
     loop = single_node()
     loop.do(HaltAll(by="admin\x1b[2J", reason="\x1b]0;owned\x07[bold]"))
-    text = shown(status(loop, waits=(wait_condition(GAME, "training", "\x1b[31m[red]x[/nope]"),), notes=("\x9b31m",)))
+    text = shown(status(loop, notes=("\x1b[31m[red]x[/nope]", "\x9b31m")))
     assert not {"\x1b", "\x07", "\x9b"} & set(text)
     assert "[red]x[/nope]" in text
 
@@ -134,7 +132,7 @@ def test_plain_lines_leave_out_steps_and_repeat_nothing():
             screen.show_status(status(learning(), uptime_s=uptime_s))
     lines = out.getvalue().splitlines()
     assert lines[0].endswith(f" {GAME}: a new champion")
-    assert [line.startswith(f"{GAME}: champion 0000000000 is waiting") for line in lines[1:]] == [True]
+    assert [line.startswith(f"{GAME}: champion v1 is waiting") for line in lines[1:]] == [True]
 
 
 def test_json_lines_hold_everything_that_happened():
@@ -149,14 +147,6 @@ def test_json_lines_hold_everything_that_happened():
         ("e", "a step", 10.0),
         ("said", "a port is taken", 11.0),
     ]
-
-
-def test_the_last_live_picture_stays():
-    out = io.StringIO()
-    console = Console(file=out, width=120, force_terminal=True, color_system=None)
-    with BackgroundWriter() as writer, LiveDisplay(writer, console, LOOP_RENDERER.view) as screen:
-        screen.show_status(status(learning()))
-    assert "won against" in out.getvalue()
 
 
 class Blocked(io.StringIO):
@@ -196,25 +186,17 @@ def test_the_loop_goes_on_when_its_reader_has_gone(monkeypatch):
         screen.show_message("two")
 
 
-MILESTONES = (PredictedMilestone(what="training", in_s=60, text="training soon"),)
+MILESTONES = (PredictedMilestone(what="verdict", in_s=60, text="a result soon"),)
 
 
 def status_of(*games, **fields):
     return PLAIN.model_copy(update={"games": games, **fields})
 
 
-def test_the_row_of_a_game_counts_unsaved_games_and_gives_the_age_of_the_newest():
-    game = game_status(games=100, unsaved_games=5, games_per_h=60, freshness_h=0.5)
-    assert status_view.game_configs_table(status_of(game)).rows[0][5:8] == ("105", "60", "30 min ago")
-
-
 @pytest.mark.parametrize("needs_attention", [False, True])
-def test_the_body_has_paces_jobs_outcomes_and_notes(monkeypatch, needs_attention):
+def test_the_body_has_jobs_outcomes_and_notes(monkeypatch, needs_attention):
     monkeypatch.setattr(status_view, "JOBS_SHOWN_MAX", 1)
     node_status = status_of(
-        game_status("hex8_2p", pace="fast"),
-        game_status("hex8_3p", pace="fast"),
-        game_status("hex8_4p", pace=""),
         gpu_efficiency=SimpleNamespace(needs_attention=needs_attention, text="90 % used.", why=""),
         jobs=(job_row(reason="no core"),) * 2,
         jobs_total=5,
@@ -223,57 +205,37 @@ def test_the_body_has_paces_jobs_outcomes_and_notes(monkeypatch, needs_attention
     )
     lines = render_lines(status_view.render_status_body(node_status))
     assert ("rented 90 % used." in lines) is not needs_attention
-    assert {"learning hex8_2p, hex8_3p: fast", "job-1 running no core - -", "and 4 more"} <= set(lines)
+    assert {"job-1 running no core - -", "and 4 more"} <= set(lines)
     assert lines[-2].endswith("promoted")
     assert lines[-1] == "note: old driver"
 
 
-def test_only_a_game_whose_learning_is_stuck_has_no_forecast():
-    waits = (
-        WaitReasonRow(game="stuck", what="training", why="", is_trouble=True),
-        WaitReasonRow(game="fine", what="training", why=""),
-        WaitReasonRow(game="fine", what="canary", why="", is_trouble=True),
-    )
-    games = [game_status(name, milestones=MILESTONES) for name in ("stuck", "fine")]
-    node_status = status_of(*games, game_status(milestones=()), waits=waits)
-    assert status_view.format_next_milestones(node_status) == ["fine: training soon"]
-
-
-def test_waits_are_bounded_and_leave_problems_to_the_advice(monkeypatch):
-    monkeypatch.setattr(status_view, "WAITS_SHOWN_MAX", 1)
-    wait = WaitReasonRow(game=GAME, what="training", why="1 of 9 new games")
-    game = game_status(step=CandidateStage(number=2, share=None, text="in the gauntlet"))
-    node_status = status_of(game, waits=(wait.model_copy(update={"is_trouble": True}), wait, wait, wait))
-    assert status_view.format_wait_reasons(node_status) == [f"{GAME}: training: 1 of 9 new games", "and 2 more"]
-
-
-def test_a_plain_line_has_the_speed_and_is_repeated_only_for_another_champion():
+def test_a_plain_line_has_the_forecast_and_is_repeated_only_for_another_champion():
     def summarize(champion):
-        game = game_status(champion=champion, step=None, training="idle", games_per_h=1200, milestones=MILESTONES)
+        game = game_status(champion=champion, step=None, training="idle", milestones=MILESTONES)
         return status_view.summarize_game_configs(status_of(game))
 
-    assert list(summarize(None).values()) == [f"{GAME}: idle; 1,200 games/h; training soon"]
+    assert list(summarize(None).values()) == [f"{GAME}: idle; a result soon"]
     keys = summarize(champion_status(1)).keys()
     assert keys == summarize(champion_status(1, elo=9)).keys()
     assert keys != summarize(champion_status(1, sha256=digest(9))).keys()
 
 
 @pytest.mark.parametrize(
-    ("headline", "rows", "is_running", "covered", "lines"),
+    ("headline", "rows", "covered", "lines"),
     [
-        ("a", "ab", True, None, ["Headline. Detail.", "b"]),
-        ("a", "ab", False, None, ["a", "b"]),
-        ("standstill", "a", True, None, ["Headline.", "a"]),
-        ("standstill", "", True, None, ["Headline. Detail."]),
-        ("a", "ab", True, ["a"], ["b"]),
-        ("rollback", "", True, [], ["Headline. Detail."]),
+        ("a", "ab", None, ["Headline. Detail.", "b"]),
+        ("standstill", ["Detail."], None, ["Headline.", "Detail."]),
+        ("standstill", "", None, ["Headline. Detail."]),
+        ("a", "ab", ["a"], ["Rolled back. It lost.", "b"]),
     ],
 )
-def test_no_advice_is_given_twice(monkeypatch, headline, rows, is_running, covered, lines):
+def test_no_advice_is_given_twice(monkeypatch, headline, rows, covered, lines):
     advice = build_advice(headline, [{"id": name, "level": "warn", "text": name} for name in rows])
     monkeypatch.setattr(status_view, "build_advice", lambda _: advice)
     summary = None if covered is None else SimpleNamespace(recommendation=SimpleNamespace(covered_advice=covered))
-    assert [text.plain for text in status_view.render_advice(status_of(running=is_running), summary)] == lines
+    rollback = Condition(type=ConditionType.CHAMPION_ROLLED_BACK, message="Rolled back.", detail="It lost.")
+    assert [text.plain for text in status_view.render_advice(status_of(conditions=(rollback,)), summary)] == lines
 
 
 def test_advice_has_its_cost_and_the_rest_is_counted(monkeypatch):

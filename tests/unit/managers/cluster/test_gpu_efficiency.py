@@ -171,3 +171,14 @@ def test_each_stage_loses_a_share_of_what_the_one_before_has_left():
     assert efficiency.wasted["retracted"] == pytest.approx(0.5)
     assert 0.05 < efficiency.wasted["uncounted"] < 0.25
     assert efficiency.share == pytest.approx(efficiency.wasted["training_behind"], abs=0.02)
+
+
+def test_the_warning_does_not_flap_around_its_threshold():
+    fleet = MeteredFleet(1).start_all()
+    measured = []
+    for share in (0.7, 0.83) * 3:
+        fleet.counted_share = share
+        measured += fleet.run(31)
+    flags = [efficiency.needs_attention for efficiency in measured]
+    assert flags[-1]
+    assert flags == sorted(flags)

@@ -2,7 +2,13 @@
 
 import pytest
 
-from managers.files.data_folders import infer_game, list_match_folders, list_shard_folders
+from managers.files.data_folders import (
+    count_local_nodes,
+    infer_game,
+    list_match_folders,
+    list_shard_folders,
+    resolve_data_dir,
+)
 from managers.machine.node_folder import NodeFolder
 from ringrift_core.errors import StorageError
 from tests.support.builders.cluster_state import GAME, OTHER_GAME
@@ -22,9 +28,14 @@ def test_the_game_is_inferred_only_while_a_folder_has_exactly_one(tmp_path):
         infer_game(tmp_path)
 
 
-def test_the_folder_of_a_local_cluster_points_to_its_first_node(tmp_path):
-    NodeFolder(tmp_path / "node-1").log.mkdir(parents=True)
-    with pytest.raises(StorageError, match=r"use .*node-1"):
-        list_match_folders(tmp_path)
+def test_the_folder_of_up_stands_for_its_first_node_unless_a_node_has_run_in_it(tmp_path):
+    assert resolve_data_dir(tmp_path) == tmp_path
+    for name in ("node-1", "node-2", "node-4"):
+        NodeFolder(tmp_path / name).log.mkdir(parents=True)
+    assert resolve_data_dir(tmp_path) == tmp_path / "node-1"
+    assert [count_local_nodes(tmp_path / name) for name in ("node-1", "node-2")] == [2, 0]
     with pytest.raises(StorageError, match="no matches yet"):
-        list_match_folders(tmp_path / "node-1")
+        list_match_folders(resolve_data_dir(tmp_path))
+
+    NodeFolder(tmp_path).log.mkdir()
+    assert resolve_data_dir(tmp_path) == tmp_path

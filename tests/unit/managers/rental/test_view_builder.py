@@ -166,10 +166,10 @@ def test_progress_counts_only_the_gains_of_nets_that_were_trained_here(job, gain
         (["passed"], 20),
         (["unjudged"], 20),
         (["not passed", "unjudged"], 21),
-        (["not passed", "not passed", "unjudged"], 0),
+        (["not passed", "not passed", "unjudged"], 22),
     ],
 )
-def test_a_gauntlet_is_pending_unless_the_last_two_have_failed(statuses, untested_since):
+def test_a_gauntlet_is_pending_for_the_nets_since_the_last_verdict(statuses, untested_since):
     nets = [
         make_net(str(number) * 64, at=20 + number, status=status, gauntlet=None if status == "unjudged" else "e" * 16)
         for number, status in enumerate(statuses)

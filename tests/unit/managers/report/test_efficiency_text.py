@@ -7,7 +7,7 @@ from managers.report.diagnostics.advice import build_advice_rows
 from managers.report.explanations import BOTTLENECKS
 from managers.state.printable_line import LINE_MAX
 from p2p.api.prometheus_collector import render_metrics
-from p2p.cli.views.status import render_status
+from p2p.cli.node_commands.status import render_node_status
 from tests.support.builders.rented_fleet import MeteredFleet
 from tests.tidy import ROOT
 
@@ -15,7 +15,7 @@ from tests.tidy import ROOT
 def render(status) -> str:
     console = Console(width=400)
     with console.capture() as captured:
-        console.print(render_status(status))
+        console.print(render_node_status(status))
     return captured.get()
 
 

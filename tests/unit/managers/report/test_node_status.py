@@ -60,7 +60,6 @@ from tests.unit.managers.deciders.snapshots import (
     make_job,
     make_learner,
     make_member,
-    make_net,
     make_play,
     make_run,
     make_state,
@@ -407,14 +406,13 @@ def snapshot_status(*records, sections=(), state_fields=(), **inputs):
     return build_node_status(StatusInputs(state, configured, START, (GAME,), **{"running": True} | inputs))
 
 
-@pytest.mark.parametrize(("unsaved", "counted_per_h", "in_s"), [(30, 3600, 50), (500, 3600, 1), (30, None, 25)])
-def test_unsaved_games_bring_the_next_run_closer_but_do_not_start_it(unsaved, counted_per_h, in_s):
+@pytest.mark.parametrize(("unsaved", "in_s"), [(30, 25), (500, 0.5)])
+def test_unsaved_games_bring_the_next_run_closer_but_do_not_start_it(unsaved, in_s):
     work = {"j0": JobActivity(job_progress=JobProgress(gauge=ProgressMetrics(unsaved_games=unsaved, per_s=2)))}
     [game] = snapshot_status(
-        make_learner(make_net(), rows=1000), make_job(make_play(), "a"), work=work, games_per_h={GAME: counted_per_h}
+        make_learner(rows=1000), make_job(make_play(), "a"), work=work, sections={"selfplay": {"bootstrap_games": 100}}
     ).games
     assert game.milestones[0].in_s == in_s
-    assert game.pace.startswith("A nano net")
     assert "staleness" in game.share_parts
 
 

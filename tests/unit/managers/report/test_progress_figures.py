@@ -70,13 +70,13 @@ def test_games_count_before_their_shard_does_and_the_count_never_falls():
     job = loop.start_selfplay()
     loop.count_games(1, 100)
     (early,) = build_node_status(sight(loop, **{job: ProgressMetrics(per_s=10.0, unsaved_games=332)})).games
-    assert (early.step.text, early.games_per_h) == ("333 of 1,500 new games", 36_000.0)
+    assert (early.step.text, early.games_per_h) == ("Selfplay for the next run is 22 % done", 36_000.0)
     saved = {job: ProgressMetrics(per_s=10.0, unsaved_games=5)}
     (between,) = build_node_status(replace(sight(loop, **saved), before=(early,))).games
     assert between.step == early.step, "its shard is saved, but not counted yet"
     loop.count_games(340, 34_000)
     (late,) = build_node_status(replace(sight(loop, **saved), before=(between,))).games
-    assert late.step.text == "345 of 1,500 new games"
+    assert late.step.text == "Selfplay for the next run is 23 % done"
 
 
 def test_a_finished_job_has_its_end_and_is_found_by_its_net_and_its_node():

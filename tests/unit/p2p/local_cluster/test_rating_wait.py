@@ -10,7 +10,7 @@ import pytest
 from managers.deciders.learning.starting_net import build_bundled_promotion
 from managers.report.status_records import NetInstallStatus
 from managers.runtime.service import Service
-from p2p.cli.node_commands.up import format_final_summary, list_champion_files
+from p2p.cli.node_commands.up import list_champion_files
 from p2p.local_cluster.launch_plan import plan_nodes
 from p2p.local_cluster.runner import LocalCluster, LocalClusterSpec
 from p2p.local_cluster.status_snapshot import describe_missing_champions
@@ -53,7 +53,6 @@ def test_up_succeeds_with_the_rating_or_at_its_time_limit(tmp_path, is_rated, mi
         assert (result.code, result.reached) == (0, True)
         assert list(list_champion_files(spec, result)) == [GAME]
         assert result.view.bundled_results == ({GAME: RESULT} if is_rated else {})
-        assert (RESULT.summary if is_rated else "is waiting to be rated") in format_final_summary(result, 1, {})[-1]
 
     run_virtual(body())
 

@@ -14,7 +14,7 @@ from p2p.local_cluster.launch_plan import plan_nodes
 from p2p.local_cluster.runner import LocalCluster, LocalClusterSpec
 from p2p.node.shutdown_signals import ShutdownState
 from ringrift_core.config.node_section import NodeSettings
-from tests.support.builders.champion_ratings import RESULT, build_status, rate_champion
+from tests.support.builders.champion_ratings import build_status, rate_champion
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, single_node
 from tests.support.builders.statuses import PLAIN
 from tests.support.nodes.scripted_parts import RecordingDisplay
@@ -99,13 +99,13 @@ def test_a_champion_ends_only_a_cluster_that_waits_for_one(harness, has_goal, re
     assert harness.messages[0].startswith(reason)
 
 
-def test_a_cluster_that_stays_announces_the_strength_of_its_champion(harness):
+def test_a_cluster_that_stays_says_where_to_play_its_champion(harness):
     async def scenario():
         harness.interrupt()
 
     harness.status = build_champion_status()
     result = harness.run(scenario, until_champion=True, stays=True)
-    assert RESULT.summary in harness.messages[0]
+    assert harness.messages[0].startswith("Your champion is ready: play it at http")
     assert (result.code, result.view.goal, result.view.uptime_s) == (0, "", 2.5)
 
 

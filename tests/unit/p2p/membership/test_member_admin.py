@@ -203,7 +203,7 @@ def test_a_pause_is_told_to_the_node_itself():
 def test_a_node_that_cannot_be_told_is_paused_at_its_own_machine():
     leader = Leader("ab")
     leader.refusal = "down"
-    with pytest.raises(RequestError, match="run this on that machine: ringrift-p2p nodes pause b"):
+    with pytest.raises(RequestError, match="run this on that machine: ringrift nodes pause b"):
         do(leader.orders.pause("b", None))
     leader.refusal = "not_found"
     with pytest.raises(RequestError, match="earlier version, which cannot pause: drain it"):

@@ -40,6 +40,7 @@ from ringrift_core.registry.model_files import ModelFiles
 from ringrift_core.serving.ratings_file import read_ratings
 from tests.support.builders.champion_ratings import bundled_result, rate_champion
 from tests.support.builders.cluster_state import GAME, StateBuilder
+from tests.support.builders.stored_cluster import StoredCluster
 from tests.support.nodes.games_node import games_node
 from tests.support.system.ports import free_ports
 from tests.support.system.threadless_loop import loop_time, threadless
@@ -399,3 +400,25 @@ async def test_an_unreadable_file_and_busy_workers_have_their_own_remedies(tmp_p
         server = Server(source, tmp_path / "cache")
         await server.poll()
         assert remedy in server.updater.problem
+
+
+def test_the_champion_of_a_backup_or_of_a_local_cluster_plays_and_none_is_a_condition(tmp_path):
+    async def scenario():
+        cluster = StoredCluster(tmp_path)
+        cluster.drive.mkdir()
+        server = Server(FolderChampionSource(cluster.drive), tmp_path / "cache")
+        assert await server.poll() is None
+        assert [condition.type for condition in server.updater.conditions()] == ["NoChampion"]
+
+        cluster.force_promote(net := cluster.upload())
+        cluster.back_up()
+        assert await server.poll() == cluster.folders["a"].net(net).read_bytes()
+        assert not list(server.updater.conditions())
+
+        first_node = NodeFolder(tmp_path / "up" / "node-1")
+        first_node.log.mkdir(parents=True)
+        first_node.models.mkdir()
+        ModelFiles(first_node.models).canonical_path(ConfigKey.parse(GAME)).write_bytes(b"net")
+        assert await Server(FolderChampionSource(tmp_path / "up"), tmp_path / "other cache").poll() == b"net"
+
+    asyncio.run(scenario())

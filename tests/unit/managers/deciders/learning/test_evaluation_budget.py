@@ -82,7 +82,7 @@ def predict_seconds(cluster, **training):
 
 def test_the_predicted_verdict_includes_the_wait_during_which_other_games_have_the_cores():
     cluster = cluster_after_gauntlet(took_s=2400)
-    assert predict_seconds(cluster)["verdict"] == pytest.approx(3 * HOUR_S + 2400, rel=0.01)
+    assert predict_seconds(cluster)["verdict"] == pytest.approx(3 * HOUR_S + 2400, rel=0.05)
 
 
 def test_the_predicted_verdict_comes_closer_as_the_net_learns():

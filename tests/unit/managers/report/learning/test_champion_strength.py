@@ -53,7 +53,7 @@ def test_the_direct_result_comes_before_the_elo(cluster):
     assert expected in build_advice(status).headline.text
     assert expected in next(describe_transitions(cluster.state, result)).text
     assert expected in describe_event(cluster.events[-1])
-    assert game_configs_table(status).rows[0][2:4] == ("38 % (31-45)", "at most 1700 ± 40")
+    assert game_configs_table(status).rows[0][2] == "at most 1700 ± 40"
 
 
 def test_a_rating_is_announced_after_the_promotion(cluster):
@@ -163,7 +163,7 @@ def test_ablations_are_reported_apart_from_the_released_matchups():
     assert [row.opponent for row in report.rows] == ["heuristic"]
     assert [row.label for row in report.ablations] == ["the search without a net"]
     cluster.promote(A)
-    assert "the search without a net 80 % (70-90)" in game_configs_table(build_status(cluster)).rows[0][4]
+    assert "the search without a net 80 % (70-90)" in game_configs_table(build_status(cluster)).rows[0][3]
 
 
 @pytest.mark.parametrize(

@@ -3,9 +3,8 @@
 import pytest
 
 from managers.deciders.learning.game_samples import SAMPLES_PER_GAME
-from managers.deciders.learning.recipe import YOUNG, current_plan
 from managers.report.learning import durations
-from tests.support.builders.cluster_state import A, StateBuilder, training
+from tests.support.builders.cluster_state import START, A, StateBuilder, training
 from tests.support.builders.settings import build_settings
 
 GAME = "square8_2p"  # the costs were measured on this board
@@ -27,13 +26,13 @@ def work_s(estimate):
 @pytest.mark.parametrize(
     ("cluster", "game_s"),
     [
-        ({}, durations.HEURISTIC_GAME[0]),
-        ({"has_net": True}, durations.NET_GAME[0]),
-        ({"cores": 8, "games": (GAME, "square8_3p")}, durations.HEURISTIC_GAME[0] / 4),
+        ({"cores": 2}, durations.HEURISTIC_GAME[0]),
+        ({"cores": 2, "has_net": True}, SAMPLES_PER_GAME * durations.SAMPLE[0]),
+        ({"cores": 8, "games": (GAME, "square8_3p")}, durations.HEURISTIC_GAME[0] / 2),
     ],
 )
 def test_selfplay_is_shared_among_the_cores_and_the_games(cluster, game_s):
-    assert work_s(build_model(**cluster).selfplay_time(GAME, 1000)) == pytest.approx(1000 * game_s)
+    assert work_s(build_model(**cluster).selfplay_time(GAME, 1000, START)) == pytest.approx(1000 * game_s)
 
 
 @pytest.mark.parametrize(
@@ -72,13 +71,6 @@ def test_a_gpu_lowers_only_the_best_case_of_work_with_a_net():
 def test_a_gauntlet_takes_longer_on_a_larger_board():
     model = build_model()
     assert model.job_duration("square19_2p", "gauntlet").likely_s > 2 * model.job_duration(GAME, "gauntlet").likely_s
-
-
-def test_the_wait_for_a_gauntlet_covers_both_games_and_training():
-    model = build_model(has_net=True)
-    draws = current_plan(model.state, model.settings, GAME).draws_until_test.value
-    selfplay_s = draws / YOUNG.passes / SAMPLES_PER_GAME * durations.NET_GAME[0]
-    assert work_s(model.next_gauntlet_delay(GAME)) == pytest.approx(selfplay_s + draws / durations.BATCH_MIN * STEP_S)
 
 
 def test_the_range_of_a_guess_includes_a_fast_cpu():

@@ -15,7 +15,7 @@ def step(
 
 def test_a_champion_comes_by_games_training_gauntlet_and_promotion():
     loop = single_node()
-    assert step(loop) == CandidateStage(number=0, share=0.25, text="30 of 120 new games")
+    assert step(loop) == CandidateStage(number=0, share=0.25, text="Selfplay for the next run is 25 % done")
     assert step(loop, 500) == CandidateStage(number=0, share=1.0, text="500 new games, enough to train")
     loop.finish_gauntlet(loop.add_candidate(digest(1), took_s=100), "failed", elo=1400, took_s=200)
     job = loop.enqueue_training()
@@ -34,7 +34,7 @@ def test_the_first_games_wait_for_the_compiler_and_say_so():
     loop = single_node()
     loop.start_selfplay()
     assert step(loop, 0, gauge=ProgressMetrics(compiled=0.5)).text.endswith("(once per machine), 50% done")
-    assert step(loop, 0).text == "0 of 120 new games"
+    assert step(loop, 0).text == "Selfplay for the next run is 0 % done"
 
 
 def test_a_candidate_is_named_once_there_is_one():

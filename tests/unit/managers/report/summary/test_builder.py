@@ -34,7 +34,7 @@ def one_game(elo_gains=(60, 120), failed_tests=0, **settings) -> Night:
         (nights.good_night, "10 of 12 games got stronger (2 unconfirmed).", 31.4, "Keep going: 8 games are still"),
         (nights.spent_budget, "10 of 12 games got stronger (2 unconfirmed).", 49.2, "Add budget to continue: 8 games"),
         (nights.plateau, "3 of 12 games got stronger (1 unconfirmed).", 18.75, "Stop here: every game has levelled"),
-        (nights.broken_training, "No game got measurably stronger.", 6.1, "Fix this first: 12 games are blocked."),
+        (nights.broken_training, "No new net has been tested yet.", 6.1, "Fix this first: 12 games are blocked."),
     ],
 )
 def test_the_three_answers(build_night, strength, dollars, next_step):
@@ -91,7 +91,7 @@ def test_status_prints_an_outage_once(has_summary):
     summary = build_summary(inputs) if has_summary else None
     console = Console(width=200)
     with console.capture() as output:
-        console.print(render_node_status(inputs.status.model_dump_json().encode(), summary))
+        console.print(render_node_status(inputs.status, summary))
     assert output.get().count("No machine is accepting jobs") == 1
 
 
@@ -99,9 +99,9 @@ def test_failing_jobs_are_printed_once_and_get_no_forecast():
     inputs = nights.broken_training().inputs()
     console = Console(width=500)
     with console.capture() as output:
-        console.print(render_node_status(inputs.status.model_dump_json().encode(), build_summary(inputs)))
+        console.print(render_node_status(inputs.status, build_summary(inputs)))
     assert output.get().count("the loss is not a finite number") == 1
-    assert "next training starts" not in output.get()
+    assert "First result" not in output.get()
 
 
 def test_a_plateau_ends_a_running_rental_unless_it_is_older_than_the_budget():
@@ -229,7 +229,7 @@ def gaining():
 )
 def test_signs_of_a_plateau_end_a_trend_but_problems_elsewhere_do_not(gaining, changes, trend):
     summary = build_summary(replace(gaining, status=gaining.status.model_copy(update=changes)))
-    assert (summary.games[0].trend, summary.cost.command) == (trend, "")
+    assert summary.games[0].trend == trend
 
 
 @pytest.mark.parametrize(

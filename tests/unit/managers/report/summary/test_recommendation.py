@@ -12,7 +12,7 @@ from managers.report.explanations import describe_gpu_efficiency
 from managers.report.summary.inputs import SummaryInputs
 from managers.report.summary.recommendation import recommend
 from managers.report.summary.records import GameSummary
-from managers.runtime.condition import Condition, ConditionType
+from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.records.members import Halt
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, START, A, StateBuilder
 from tests.support.builders.settings import build_settings
@@ -55,7 +55,7 @@ def next_step(trends, ledger=None, blockers=(), state=None, settings=(), **field
         ("gaining paused", {}, "continue", "square8_2p is still gaining", ""),
         ("gaining", {"settings": {"selfplay": {"sims": 512}}}, "continue", "Keep going", ""),
         ("gaining levelled_off", {}, "continue", "Keep going", "Levelled off: hex8_2p."),
-        ("unclear", {}, "continue", "too early", "There are too few tests"),
+        ("unclear", {}, "continue", "too early", ""),
         ("unclear", {"games": (game_status(hours=9),)}, "continue", "too early", "hex8_2p has not improved"),
         ("gaining", {"ledger": SPENT}, "add_budget", "Add budget", "Until then, only your own machines"),
         ("gaining", {"ledger": GIVEN_UP, "self": NO_CORES}, "add_budget", "Add budget", ""),
@@ -70,7 +70,7 @@ def next_step(trends, ledger=None, blockers=(), state=None, settings=(), **field
             "Start the node again",
             "Machines were still rented",
         ),
-        ("gaining", {"gpu_efficiency": WASTE}, "fix", "being wasted", "25 % of the paid GPU time"),
+        ("gaining", {"gpu_efficiency": WASTE}, "fix", "25 % of the paid GPU time", "75 % went to"),
         (
             "gaining",
             {"gpu_efficiency": WASTE.model_copy(update={"needs_attention": False})},
@@ -82,7 +82,7 @@ def next_step(trends, ledger=None, blockers=(), state=None, settings=(), **field
         ("gaining", {"halt": Halt(by="ann", reason="test", at=1)}, "fix", "ann halted everything", "No jobs will run"),
         (
             "gaining",
-            {"conditions": (Condition(type=ConditionType.TRAINING_STALLED, game=GAME, message="Stalled."),)},
+            {"conditions": (Condition(type=ConditionType.TRAINING_STALLED, game=OTHER_GAME, message="Stalled."),)},
             "fix",
             "no game can learn",
             "Stalled.",
@@ -144,3 +144,25 @@ def test_a_plateau_names_what_has_not_been_tried(ledger, gpus, size, view, endin
 
 def test_a_larger_net_is_not_suggested_for_a_game_without_any():
     assert next_step("paused levelled_off", settings={"training": {"size": "micro"}}).button.view == "experiments"
+
+
+CREDIT = Condition(type=ConditionType.PROVIDER_UNAVAILABLE, message="The credit is used up.")
+QUORUM = Condition(type=ConditionType.QUORUM_AT_RISK, message="A voter is down.")
+CRITICAL = Condition(type=ConditionType.STATE_DIVERGED, severity=Severity.CRITICAL, message="The state differs.")
+
+
+@pytest.mark.parametrize(
+    ("trend", "ledger", "conditions", "text"),
+    [
+        ("gaining", build_ledger(), [CREDIT], CREDIT.message),
+        ("unclear", None, [QUORUM], QUORUM.message),
+        ("paused", None, [QUORUM], QUORUM.message),
+        ("gaining", None, [QUORUM, CRITICAL], CRITICAL.message),
+        ("levelled_off", RUNNING, [QUORUM], "Stop here"),
+        ("gaining", None, [QUORUM.model_copy(update={"severity": Severity.INFO})], "Keep going"),
+        ("gaining", None, [CREDIT.model_copy(update={"forwarded": True, "node": "guest.1"})], "Keep going"),
+        ("gaining", None, [CREDIT.model_copy(update={"forwarded": True, "node": "n1"})], "n1: The credit"),
+    ],
+)
+def test_the_next_step_is_the_worst_problem(trend, ledger, conditions, text):
+    assert next_step(trend, ledger, conditions=tuple(conditions)).text.startswith(text)

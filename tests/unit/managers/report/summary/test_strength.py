@@ -209,7 +209,7 @@ def test_the_text_has_the_three_answers_and_a_line_for_each_rated_game():
     assert lines[-3:] == [
         "Wins against the bundled net, with 95 % intervals:",
         "hex8_2p: 50 % to 70 % (63-76), stronger, still gaining (+147 ± 52 Elo, strangers +73 ± 21)",
-        "square8_2p: 50 % to 50 %, no measured gain, no clear trend",
+        "square8_2p: 50 % to 50 %, not tested yet, no clear trend",
     ]
 
 

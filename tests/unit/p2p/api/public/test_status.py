@@ -68,7 +68,7 @@ def asked(by_leader: Callable[[Handler], Handler]) -> object:
 def test_the_headline_and_the_advice_are_those_of_the_status():
     found = Advice.model_validate(asked(lambda own: own))
     assert found == build_advice(FakeFacade().status)
-    assert found.headline.text == "No champion yet for hex8_2p. 0 of 1,500 new games."
+    assert found.headline.text == "No champion yet for hex8_2p. Selfplay for the next run is 0 % done."
 
 
 def test_the_leader_is_asked_first():

@@ -291,6 +291,8 @@ def test_what_is_waited_for_is_said():
     waiting = blank("c:1", adopted=X)
     waiting.step(0.0, BootstrapTick())
     assert "for p to create the cluster 1111" in waiting.waits_for
+    assert "voters forget-id" not in waiting.waits_for  # a healthy start suggests no repair
+    waiting.step(0.1, PeerQueryFailed("c:1", "c:1 is down"))
     assert "voters forget-id" in waiting.waits_for
 
 

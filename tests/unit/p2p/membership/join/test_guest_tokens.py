@@ -55,7 +55,7 @@ def test_a_token_is_good_for_one_member(tmp_path: Path):
 @pytest.mark.parametrize("change", [lambda it: it[:-5], lambda it: "", lambda it: "rr1.e30", lambda it: f"{it}é"])
 def test_what_is_no_whole_token_changes_nothing(tmp_path: Path, change):
     _, token = create_join_token(StateBuilder().state.model_copy(update={"cluster_id": ID}), [CONTACT], until=1e9)
-    with pytest.raises(RingriftError, match="not a valid token from `ringrift-p2p tokens create`"):
+    with pytest.raises(RingriftError, match="not a valid token from `ringrift tokens create`"):
         redeem_join_token(tmp_path / "new", change(token))
     assert not (tmp_path / "new").exists()
 

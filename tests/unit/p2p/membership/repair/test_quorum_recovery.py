@@ -152,7 +152,7 @@ def test_a_recovery_that_was_cut_off_is_finished_by_the_next_one(
         with pytest.raises(StorageError, match="cut"):
             recover_as_new_cluster(found, AT)
     if step == "write_node_facts":
-        with pytest.raises(StorageError, match="complete it with: ringrift-p2p voters recover"):
+        with pytest.raises(StorageError, match="complete it with: ringrift voters recover"):
             detect_consensus_mode(folder, read_node_facts(folder))
     else:
         assert detect_consensus_mode(folder, read_node_facts(folder)) is ConsensusMode.VOTER
