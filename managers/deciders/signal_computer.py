@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from enum import StrEnum
 
+from managers.deciders.learning.game_samples import trace_lineage
 from managers.deciders.learning.limits import CANDIDATES_STUCK
 from managers.deciders.learning.measured_gains import elo_gain_per_hour, elo_with_margin, failed_candidate_streak
 from managers.deciders.learning.recipe import current_plan
@@ -10,7 +11,6 @@ from managers.deciders.scheduling.training_coordinator import TrainingCoordinato
 from managers.state.cluster_state import ClusterState
 from managers.state.records.learners import Learner
 from ringrift_core.config.schema import Settings
-from ringrift_core.training.sample_reuse import spent_sample_budget
 
 STALE_H = 24.0  # age of the newest games at which selfplay seems to have stopped
 REGRESSION_ELO = 35.0  # a champion so far below its predecessor, beyond both margins, has regressed
@@ -60,9 +60,6 @@ class UnifiedSignalComputer:
         new_games = learner.untrained_data.games
         wait = self._training.wait_reason(state, game, now)
         rating = elo_with_margin(learner, learner.champion)
-        current = learner.nets.get(learner.current or "")
-        passes = self._settings.training.passes
-        samples = 0 if current is None else spent_sample_budget(current.samples_total, total.rows, passes)
         return TrainingSignals(
             game=game,
             elo=None if rating is None else rating[0],
@@ -71,7 +68,7 @@ class UnifiedSignalComputer:
             freshness_h=max(0.0, now - total.newest_at) / 3600 if total.newest_at else None,
             new_games=new_games,
             games_wanted=needed,
-            rows_per_new_row=samples / total.rows if total.rows else 0.0,
+            rows_per_new_row=trace_lineage(learner).own_draws / total.rows if total.rows else 0.0,
             stuck=failed_candidate_streak(learner),
             regression=_has_regressed(learner),
             urgency=_training_urgency(learner, new_games / needed, now),

@@ -9,6 +9,8 @@ from typing import Any
 
 from pydantic import BaseModel, ConfigDict, Field
 
+PASSES_LIMIT = 1000
+
 
 class Hyperparameters(BaseModel):
     """How a net is trained. The order of the fields is part of the stored state."""
@@ -37,7 +39,7 @@ class Hyperparameters(BaseModel):
     ownership_weight: float = Field(default=0.3, ge=0, le=100, description="weight of the ownership loss")
     score_weight: float = Field(default=0.3, ge=0, le=100, description="weight of the score loss")
     passes: float = Field(
-        default=4.0, gt=0, le=1000, description="average number of times a position may be used in training"
+        default=4.0, gt=0, le=PASSES_LIMIT, description="average number of times a position may be used in training"
     )
     max_age_hours: float = Field(
         default=48.0, ge=0, le=1e6, description="train only if the newest shard is at most this old; 0: no limit"

@@ -88,8 +88,9 @@ def list_work_figures(night: NightResult) -> Iterator[Figure]:
 def _measure_untested_share(learner) -> float:
     """Return the share of a game's training that came after its latest net with a verdict."""
     nets = [net for net in learner.nets.values() if net.job is not None]
-    tested_samples = max((net.samples_total for net in nets if net.gauntlet is not None), default=0)
-    return 1 - tested_samples / nets[-1].samples_total if nets else 0.0
+    start = next(iter(learner.nets.values())).samples_total
+    tested_samples = max((net.samples_total for net in nets if net.gauntlet is not None), default=start)
+    return (nets[-1].samples_total - tested_samples) / (nets[-1].samples_total - start) if nets else 0.0
 
 
 def list_gain_figures(night: NightResult) -> Iterator[Figure]:

@@ -80,16 +80,24 @@ def trace_lineage(learner: Learner) -> Lineage:
     nets = list(_list_ancestry(learner))
     if not nets:
         return Lineage()
-    current = nets[0]
-    start = nets[-1] if nets[-1].job is None else None
     untested_nets = list(takewhile(_is_untested, nets))
-    tested_draws = nets[len(untested_nets)].samples_total if len(untested_nets) < len(nets) else 0
     return Lineage(
-        start=start,
-        own_draws=max(0, current.samples_total - (0 if start is None else start.samples_total)),
-        untested_draws=max(0, current.samples_total - tested_draws),
+        start=nets[-1] if nets[-1].job is None else None,
+        own_draws=sum(count_run_draws(learner, net) for net in nets),
+        untested_draws=sum(count_run_draws(learner, net) for net in untested_nets),
         untested_since=untested_nets[-1].at if untested_nets else None,
     )
+
+
+def count_run_draws(learner: Learner, net: NetRecord) -> int:
+    """Count the draws that the cluster has added to a net since its parent, or all of them if that is unknown."""
+    if net.job is None:
+        return 0
+    parent = learner.nets.get(net.parent or "")
+    # A run leaves its parent's draws out of the total if they exceed its limit (sample_reuse.py).
+    if parent is None or parent.samples_total > net.samples_total:
+        return net.samples_total
+    return net.samples_total - parent.samples_total
 
 
 def _count_inherited_draws(state: ClusterState, learner: Learner, start: NetRecord) -> int:

@@ -7,6 +7,7 @@ an hour on a large one. docs/design/rental.md explains the rules.
 from collections.abc import Iterable, Sequence
 from math import inf
 
+from managers.deciders.learning.game_samples import count_run_draws
 from managers.deciders.learning.growth import DRAWS_TO_REACH, next_size
 from managers.deciders.learning.net_history_cache import cache_until_nets_change
 from managers.state.records.adopted_nets import list_reigns_since_adoption
@@ -150,8 +151,4 @@ def _count_failed_tests(learner: Learner, nets: Iterable[NetRecord]) -> float:
 
 def _count_samples(learner: Learner, nets: Iterable[NetRecord]) -> int:
     """Count the samples of the runs that made these nets from their parents."""
-    samples = 0
-    for net in nets:
-        if net.job is not None and net.parent in learner.nets:
-            samples += max(0, net.samples_total - learner.nets[net.parent].samples_total)
-    return samples
+    return sum(count_run_draws(learner, net) for net in nets if net.parent in learner.nets)

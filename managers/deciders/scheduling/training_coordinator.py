@@ -11,7 +11,7 @@ from typing import NamedTuple
 from managers.deciders.decision import Decision, backoff_condition, failure_streak, wait_condition
 from managers.deciders.learning import growth
 from managers.deciders.learning.feedback_loop_controller import gauntlet_options
-from managers.deciders.learning.game_samples import count_samples
+from managers.deciders.learning.game_samples import count_samples, trace_lineage
 from managers.deciders.learning.recipe import BATCH_MIN, FULL_TIME_SHARE, LATER_RATE, current_plan, plan_game
 from managers.deciders.learning.starting_net import bundled_net_wait
 from managers.deciders.learning.traffic_budgets import min_new_net_interval_s
@@ -31,6 +31,7 @@ from managers.state.records.learners import Learner, NetRecord, NetStatus
 from managers.state.records.tasks import TrainingTask
 from managers.state.reducers.apply_command import derive_seed
 from managers.state.schema import RECIPE_SCHEMA, NotFinalizedError
+from ringrift_core.config.hyperparameters import PASSES_LIMIT
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError
 from ringrift_core.training.replay_window.window_size import replay_window_size
@@ -167,12 +168,18 @@ class TrainingCoordinator:
         training = self._settings.training
         total = learner.total_data
         rows = max(0, total.rows - learner.lost_rows) if parent is None else total.rows
+
+        # Draws that were made elsewhere have used none of these samples, so the run's limit is raised by them.
+        passes = training.passes
+        if parent is not None and parent.sha256 == learner.player:
+            foreign_draws = parent.samples_total - trace_lineage(learner).own_draws
+            passes = min(PASSES_LIMIT, passes + foreign_draws / max(1, rows))
         steps = plan_training_steps(
             rows_total=rows,
             window=replay_window_size(rows),
             samples_before=0 if parent is None else parent.samples_total,
             batch=run.batch,
-            passes=training.passes,
+            passes=passes,
             wanted=run.steps,
         )
 
@@ -192,7 +199,7 @@ class TrainingCoordinator:
             precision=training.precision,
             # The age of the games is checked before a run is queued. Nodes up to 0.5.0 would check it again when the
             # run starts, and fail it if the cluster was switched off meanwhile.
-            **training.hyperparameters | {"learning_rate": learning_rate, "max_age_hours": 0.0},
+            **training.hyperparameters | {"learning_rate": learning_rate, "passes": passes, "max_age_hours": 0.0},
         )
 
     def data_shortage_reason(self, state: ClusterState, game: str, now: float) -> str | None:

@@ -42,6 +42,7 @@ from managers.state.records.tasks import (
 )
 from p2p.exchange.retention.shard_retention import SPARE_GB
 from ringrift_core.selfplay.spool import PACK_S
+from ringrift_core.training.sample_reuse import spent_sample_budget
 from tests.sim.cluster.gpu_sharing import GpuSharing
 from tests.sim.cluster.machine_speeds import MATCH_SEARCH, UniformMachines, Workload, mean_sims
 from tests.sim.cluster.resources import DiskSpace, InternetLink
@@ -372,13 +373,16 @@ class FakeNode:
             case TrainingTask() as task:
                 parent = self.sim.state.learner(job.game).nets.get(task.parent or "")
                 net = world.trained(task)
+                earlier = (
+                    0 if parent is None else spent_sample_budget(parent.samples_total, task.rows_made, task.passes)
+                )
                 return TrainingOutcome(
                     candidate=net,
                     size_bytes=world.size_bytes(net, job.game),
                     arch=world.net_size(net),
                     version=1 if parent is None else parent.version + 1,
                     steps=task.steps,
-                    samples_total=task.steps * task.batch + (0 if parent is None else parent.samples_total),
+                    samples_total=task.steps * task.batch + earlier,
                     rows=task.rows_made,
                     evaluations=0,
                 )

@@ -78,7 +78,10 @@ class InvariantChecker:
             learner = after.learner(job.game)
             made = next(net for net in learner.nets.values() if net.job == job.id)
             allowed = self.settings.training.passes * learner.total_data.rows
-            assert made.samples_total <= allowed, f"{made.samples_total} samples drawn, {allowed:.0f} are allowed"
+            drawn = made.samples_total - max(
+                (net.samples_total for net in learner.nets.values() if not net.job), default=0
+            )
+            assert drawn <= allowed, f"{drawn} samples drawn, {allowed:.0f} are allowed"
 
     def _training_queued(self, before: ClusterState, task: TrainingTask) -> None:
         learner = before.learner(task.game)

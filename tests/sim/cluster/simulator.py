@@ -218,7 +218,8 @@ class ClusterSim(Timeline):
     def _adopt_bundled_net(self, game: str) -> None:
         name = self.world.brought(f"{game}/bundled", EXPERT_ELOS[game])
         size_bytes = self.world.size_bytes(name, game)
-        self.people.propose(AddNet(game=game, sha256=name, size_bytes=size_bytes, version=1, parent=None))
+        net = AddNet(game=game, sha256=name, size_bytes=size_bytes, version=1, parent=None, samples_total=900_000)
+        self.people.propose(net)  # the files of the bundled nets record up to 2.2 million draws
         self.people.propose(build_bundled_promotion(self.state.learner(game), name))
 
     def force(self, game: str, elo: float) -> str:

@@ -4,7 +4,10 @@ import pytest
 
 from managers.deciders.learning.game_samples import BUNDLED_DRAWS, count_samples
 from managers.deciders.learning.starting_net import build_bundled_promotion
+from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from managers.state.commands import AddNet
+from ringrift_core.config.schema import Settings
+from ringrift_core.training.sample_reuse import plan_training_steps, spent_sample_budget
 from tests.support.builders.cluster_state import GAME, GAME_OF_THREE, A, B, C, StateBuilder, training_outcome
 
 
@@ -30,6 +33,27 @@ def test_every_bundled_net_counts_as_trained(cluster, recorded_draws):
     cluster.train_net(B, samples=recorded_draws + 700)
     samples = count_samples(cluster.state, GAME)
     assert (samples.draws, samples.inherited_draws, samples.untested_draws) == (BUNDLED_DRAWS + 700, BUNDLED_DRAWS, 700)
+
+
+def test_a_net_whose_file_omits_the_draws_of_its_starting_net_counts_with_all_its_own(cluster):
+    adopt_bundled_net(cluster, 2_000_000)
+    cluster.train_net(B, samples=700)
+    cluster.train_net(C, samples=1000)
+    samples = count_samples(cluster.state, GAME)
+    assert (samples.draws, samples.untested_draws) == (BUNDLED_DRAWS + 1000, 1000)
+
+
+@pytest.mark.parametrize("recorded_draws", [0, 500_000, 900_000, 2_000_000])
+def test_the_draws_behind_a_starting_net_neither_delay_a_run_nor_vanish_in_it(cluster, recorded_draws):
+    adopt_bundled_net(cluster, recorded_draws)
+    cluster.count_games(2600, 260_000)
+    task = TrainingCoordinator(Settings()).training_task(cluster.state, GAME)
+    assert task.steps * task.batch == pytest.approx(3 * 260_000, rel=0.01)
+
+    # The job repeats the check, and adds its draws to those that count.
+    limits = {"rows_total": task.rows_made, "passes": task.passes}
+    assert plan_training_steps(**limits, window=1, samples_before=recorded_draws, batch=task.batch, wanted=task.steps)
+    assert spent_sample_budget(recorded_draws, **limits) == recorded_draws
 
 
 def test_a_users_net_counts_with_the_draws_in_its_file(cluster):
