@@ -13,6 +13,7 @@ from managers.state.records import tasks
 from managers.state.records.jobs import Job, JobEndCause, JobStatus
 from managers.state.records.ladder_ratings import RatingOutcome, RatingResult, RatingTask
 from managers.state.records.learners import Learner
+from managers.state.records.rating_lookups import result_against_bundled
 from managers.state.records.settings import SettingsChangeSource, SettingsRevision
 from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.evaluation.ratings.estimates import format_elo
@@ -38,6 +39,8 @@ def describe_transitions(state: ClusterState, result: CommandResult) -> Iterator
 
 def format_net_name(learner: Learner, sha256: str | None) -> str:
     """Name a net by its version and its digest. The digest is needed because nets of one parent share a version."""
+    if (result := result_against_bundled(learner, sha256)) is not None and result.is_bundled_net:
+        return result.opponent
     version = None if sha256 is None else learner.net_version(sha256)
     return f"v{version} ({short_digest(sha256)})" if version else short_digest(sha256)
 
@@ -138,13 +141,21 @@ def _may_have_run_before(state: ClusterState, job: Job) -> bool:
 
 def _describe_candidate(learner: Learner) -> WeightedText:
     net = next(reversed(learner.nets.values()))
+    if _has_only_starting_net(learner):
+        return "outcome", "the starting net was added"
     if net.job is None:  # it is a bundled or an uploaded net
         return "outcome", f"net {format_net_name(learner, net.sha256)} was added"
     return "outcome", f"candidate {format_net_name(learner, net.sha256)} is ready"
 
 
 def _describe_selfplay_net(learner: Learner) -> WeightedText:
-    return "outcome", f"selfplay now uses {format_net_name(learner, learner.current)}"
+    name = "the starting net" if _has_only_starting_net(learner) else format_net_name(learner, learner.current)
+    return "outcome", f"selfplay now uses {name}"
+
+
+def _has_only_starting_net(learner: Learner) -> bool:
+    """Whether a game's only net was not trained here. The state learns only later whether it is the bundled one."""
+    return len(learner.nets) == 1 and all(net.job is None for net in learner.nets.values())
 
 
 def _describe_promotion(learner: Learner) -> WeightedText:
