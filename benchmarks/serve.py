@@ -102,8 +102,10 @@ def is_right(game: Game, move: dict[str, Any]) -> bool:
 
 
 def match_speed(key: ConfigKey, net: Path, sims: int, openings: list[Opening]) -> dict[str, float]:
-    """What `ringrift match NET,NET` does, without its start."""
-    players = [build_player(f"{net}:{sims}", key, np.random.default_rng(seat)) for seat in range(key.players)]
+    """What `ringrift match NET,NET` does, without its start. Like `/move`, it does not stop searches early."""
+    players = [
+        build_player(f"{net}:{sims}:early_stop=0", key, np.random.default_rng(seat)) for seat in range(key.players)
+    ]
     begun = monotonic()
     begun_cpu = process_time()
     result = play_match(key, players, openings)

@@ -52,6 +52,8 @@ def main() -> int:
     parser.add_argument("--pair", nargs=2, action="append", choices=DIFFICULTIES, metavar=("UPPER", "LOWER"))
     parser.add_argument("--share-min", type=float, default=SHARE_MIN)
     options = parser.parse_args()
+    if any(key.players != 2 for key in options.keys):
+        parser.error("choose games with two players")
     evaluators = EvaluatorCache("cpu")
     runner = GameRunner(options.results)
 

@@ -1,10 +1,11 @@
 """Measures the slowest of 16 simultaneous move requests of the web game, for each board and difficulty.
 
-    python -m benchmarks.web_game_latency [--workers 2] [GAME ...]
+    python -m benchmarks.web_game_latency [--workers 2] [--kill-every 4] [GAME ...]
 
 Starts `ringrift serve`, without warming it up. The positions are spread over a whole random game, and the bodies have
 the full history. Prints JSON, and exits with 1 if a move is missing, or later than its difficulty's time. The
 difficulties without a search get 1 s more, because the upload alone can take longer than their time.
+With `--kill-every`, only the top difficulties are requested, while the oldest worker is killed again and again.
 """
 
 import argparse
@@ -13,6 +14,7 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from statistics import median
+from threading import Event, Thread
 from time import monotonic
 
 import msgspec
@@ -22,7 +24,7 @@ from benchmarks.serve_process import ServeProcess
 from benchmarks.web_game_requests import WebGame
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import CONFIG_KEYS
-from ringrift_core.serving.web_game.difficulty_ladder import LADDER
+from ringrift_core.serving.web_game.difficulty_ladder import LADDER, DifficultyTier
 
 CONCURRENCY = 16
 GRACE_S = 1.0
@@ -47,13 +49,13 @@ def generate_requests(key: str) -> list[dict[str, object]]:
     return requests
 
 
-def measure(server: ServeProcess, key: str) -> bool:
+def measure(server: ServeProcess, key: str, tiers: dict[int, DifficultyTier]) -> bool:
     """Print the latencies of one game; whether all are within their limits."""
     requests = generate_requests(key)
     slowest_s = {}
     median_sims = {}
     has_passed = True
-    for difficulty, tier in LADDER.items():
+    for difficulty, tier in tiers.items():
         bodies = [msgspec.json.encode(request | {"difficulty": difficulty}) for request in requests]
         start = monotonic()
         with ThreadPoolExecutor(CONCURRENCY) as pool:
@@ -70,14 +72,27 @@ def measure(server: ServeProcess, key: str) -> bool:
     return has_passed
 
 
+def kill_workers(server: ServeProcess, interval_s: float, is_done: Event) -> None:
+    """Kill the oldest worker at each interval."""
+    while not is_done.wait(interval_s):
+        min(server.workers, key=lambda worker: worker.create_time()).kill()
+
+
 def main() -> int:
     """Measure each game on one server."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("keys", nargs="*", metavar="GAME", default=list(map(str, CONFIG_KEYS)))
     parser.add_argument("--workers", default="2")
+    parser.add_argument("--kill-every", type=float, metavar="SECONDS")
     options = parser.parse_args()
+    tiers = {difficulty: tier for difficulty, tier in LADDER.items() if tier.is_top or not options.kill_every}
+    is_done = Event()
     with ServeProcess("--workers", options.workers) as server:
-        failures = sum(not measure(server, key) for key in options.keys)
+        if options.kill_every:
+            Thread(target=kill_workers, args=(server, options.kill_every, is_done), daemon=True).start()
+        failures = sum(not measure(server, key, tiers) for key in options.keys)
+        is_done.set()
+        print(json.dumps({"failed_workers": server.log.count("has failed")}))
     return 1 if failures else 0
 
 

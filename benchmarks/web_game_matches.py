@@ -26,6 +26,7 @@ from ringrift_core.serving.schemas import SIMS_MAX
 from ringrift_core.serving.search_scheduler import SearchQuery, SearchResult, SearchScheduler
 from ringrift_core.serving.web_game.difficulty_ladder import LADDER, DifficultyTier
 from ringrift_core.serving.web_game.position_decoding import build_game, reset_last_standing_rounds
+from ringrift_core.serving.web_game.reply_check import list_relevant_placements, select_winning_placements
 from ringrift_core.serving.web_game.request_schemas import WebCallerKind
 from ringrift_core.serving.web_game.safe_moves import HangingMoveLookahead, is_overlength_line, list_accepted_moves
 from ringrift_core.serving.web_game.tier_player import TierPlayer
@@ -34,7 +35,10 @@ from ringrift_core.storage import write_atomic
 CONCURRENT_GAMES = 64  # an interrupted run loses at most this many unfinished games
 CONTROL = "control"  # the name of difficulty 10 as release 0.4.0 played it, which is known to be exploitable
 CONTROL_TIER = DifficultyTier(temperature=0.3, sims=96, think_time_ms=16_000, considered=8)
-DIFFICULTIES = (*map(str, LADDER), CONTROL)
+UNCHECKED = "unchecked"  # difficulty 10 without its check for winning replies, as in release 0.5.0
+TIERS = {str(number): tier for number, tier in LADDER.items()}
+TIERS |= {CONTROL: CONTROL_TIER, UNCHECKED: replace(LADDER[10], checked_replies=0)}
+DIFFICULTIES = tuple(TIERS)
 
 Result = TypeVar("Result")
 Steps = Generator[SearchQuery, SearchResult | None, Result]
@@ -74,7 +78,7 @@ class Pairing(NamedTuple):
     key: ConfigKey
     contestant: Contestant
     seat: int  # the contestant's seat
-    opponent: Contestant
+    opponent: Contestant  # plays all other seats
     seed: int
 
     @property
@@ -147,7 +151,7 @@ class GameRunner:
 
 
 def play_game(pairing: Pairing) -> Steps[Outcome]:
-    """Play one game of two players without the swap rule."""
+    """Play one game without the swap rule."""
     start = Game.start(pairing.key, swap=False)
     position = Position(start.board, start.row)
     game = RunningGame(position, np.random.default_rng(pairing.seed))
@@ -196,9 +200,9 @@ def is_moving(position: Position) -> bool:
 
 
 def list_winning_decisions(position: Position) -> list[int]:
-    """List the decisions that win within the turn. Large boards are not solved."""
-    if position.board.cell_count > WIN_CELLS_MAX:
-        return []
+    """List the decisions that win within the turn."""
+    if position.board.cell_count > WIN_CELLS_MAX and position.fields[at.PHASE] == at.PLACEMENT:
+        return select_winning_placements(position, list_relevant_placements(position))
     is_win = winning_decision_mask(GameBatch.of(build_game(position)), np.array([0]))
     return list(compress(position.legal_decisions(), is_win))
 
@@ -207,7 +211,7 @@ def build_served_contestant(
     evaluators: EvaluatorCache, key: ConfigKey, difficulty: str, caller: WebCallerKind, sims_max: int = SIMS_MAX
 ) -> ServedContestant:
     """Build the player of one of DIFFICULTIES. `sims_max` limits only the top tiers."""
-    tier = CONTROL_TIER if difficulty == CONTROL else LADDER[int(difficulty)]
+    tier = TIERS[difficulty]
     if tier.is_top:
         tier = replace(tier, sims=min(tier.sims, sims_max))
     net = evaluators.get(key, tier.choose_net(champion=None).name)
@@ -218,15 +222,8 @@ def build_parser(description: str | None) -> argparse.ArgumentParser:
     """Build a parser with the options that the benchmarks share."""
     parser = argparse.ArgumentParser(description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
     small_games = [ConfigKey("hex8", 2), ConfigKey("square8", 2)]
-    parser.add_argument("keys", nargs="*", metavar="GAME", type=_parse_two_player_game, default=small_games)
+    parser.add_argument("keys", nargs="*", metavar="GAME", type=ConfigKey.parse, default=small_games)
     parser.add_argument("--caller", type=WebCallerKind, choices=list(WebCallerKind), default=WebCallerKind.SERVER)
     parser.add_argument("--sims", type=int, default=SIMS_MAX, help="limit on the simulations of difficulties 9 and 10")
     parser.add_argument("--results", type=Path, help="file from which a run resumes; delete it when the code changes")
     return parser
-
-
-def _parse_two_player_game(text: str) -> ConfigKey:
-    key = ConfigKey.parse(text)
-    if key.players != 2:
-        raise argparse.ArgumentTypeError("choose games with two players")
-    return key

@@ -2,20 +2,27 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import cache
 from math import inf
 from typing import NamedTuple
+
+import numpy as np
 
 from benchmarks.web_game_matches import Move, RunningGame, Steps, is_moving, list_winning_decisions
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.board import Board
 from ringrift_core.game.notation import Position
 from ringrift_core.game.rules import array_layout as at
+from ringrift_core.game.state_vector import rings_at
 from ringrift_core.players.factory import NamedEvaluator
+from ringrift_core.search.win_finder import WIN_CELLS_MAX
 from ringrift_core.serving.search_scheduler import SearchQuery
 from ringrift_core.serving.web_game.position_decoding import build_game
+from ringrift_core.serving.web_game.reply_check import list_relevant_placements
 from ringrift_core.serving.web_game.tier_player import TOP_SETTINGS
 
 EXPLORER_SIMS = 32
+PLACEMENTS_SEEN = 48  # on a large board, a rule looks at this many placements on empty cells, besides those at corners
 
 
 class TurnPlan(NamedTuple):
@@ -29,8 +36,14 @@ class TurnPlan(NamedTuple):
     captures: bool = False
     crossed_markers: int = 0
     distance: int = 0
+    skips_placement: bool = False
+    loses_stack: bool = False  # the moving stack's only ring is eliminated
+    enters_corner: bool = False  # from a side of that corner, where it leaves a marker
+    walls_corner: bool = False  # it leaves a marker at a side of a corner that holds another stack of the mover
+    leaves_corner: bool = False
 
 
+WALL = "wall in a corner"
 # A rule plays the plan with the highest priorities, and breaks ties at random. The first three race to eliminate rings.
 RULES: dict[str, Callable[[TurnPlan], tuple[int, ...]]] = {
     "race from any stack": lambda plan: (
@@ -48,12 +61,22 @@ RULES: dict[str, Callable[[TurnPlan], tuple[int, ...]]] = {
     "race from empty cells": lambda plan: (plan.lands_on_marker, plan.rings == 1, not plan.covers_stack),
     "capture with tall stacks": lambda plan: (plan.captures, plan.lands_on_marker, plan.rings),
     "cross markers": lambda plan: (plan.crossed_markers, plan.distance, plan.rings),
+    # If all of a player's stacks are walled in, the rest of the board is a region that it can claim.
+    WALL: lambda plan: (
+        not plan.leaves_corner,
+        plan.loses_stack and plan.skips_placement,
+        plan.walls_corner and plan.loses_stack,
+        plan.enters_corner,
+        plan.loses_stack,
+        plan.rings == 1,
+    ),
+    "outlast the others": lambda plan: (not plan.lands_on_marker, plan.captures, plan.covers_opponent, -plan.rings),
 }
 
 
 @dataclass(frozen=True, slots=True)
 class RulePlayer:
-    """Follows one of RULES. It skips optional captures, and claims regions only to win."""
+    """Follows one of RULES. It skips optional captures, and claims regions only to win. WALL sees every win."""
 
     identity: str  # the name of the rule
 
@@ -62,11 +85,12 @@ class RulePlayer:
         yield from ()
         position = game.position
         legal = position.legal_decisions()
-        if not is_moving(position):
-            wins = list_winning_decisions(position)
-            return wins[0] if wins else legal[-1]  # skips have the highest ids
-        if position.fields[at.PHASE] == at.CAPTURE:
-            return legal[-1]
+        if (self.identity == WALL or not is_moving(position)) and (wins := list_winning_decisions(position)):
+            return wins[0]
+        if not is_moving(position) or position.fields[at.PHASE] == at.CAPTURE:
+            return legal[-1]  # skips have the highest ids
+        if position.fields[at.PHASE] == at.PLACEMENT and position.board.cell_count > WIN_CELLS_MAX:
+            legal = _sample_placements(position, game.rng)
 
         rule = RULES[self.identity]
         priorities = {decision: max(map(rule, _list_plans(position, decision))) for decision in legal}
@@ -158,12 +182,36 @@ def _search(game: RunningGame, net: NamedEvaluator) -> Steps[int]:
     return result.best
 
 
+def _sample_placements(position: Position, rng: np.random.Generator) -> list[int]:
+    """Choose the first decisions of a turn that a person looks at on a large board."""
+    board = position.board
+    corner_sides = {side for sides in _find_corners(board).values() for side in sides}
+    relevant = set(list_relevant_placements(position))
+    always = []
+    others = []
+    for decision in position.legal_decisions():
+        cell = decision // at.PLACE_MAX
+        if cell >= board.cell_count or cell in corner_sides or position.fields[at.CODE + cell] != at.EMPTY:
+            always.append(decision)
+        elif decision in relevant:
+            others.append(decision)
+    return [*always, *rng.permutation(others)[:PLACEMENTS_SEEN].tolist()]
+
+
+@cache
+def _find_corners(board: Board) -> dict[int, list[int]]:
+    """Return the cells with the fewest sides, each with the cells at these sides."""
+    sides = [[side for side in row if side < board.cell_count] for row in board.neighbours.tolist()]
+    fewest = min(map(len, sides))
+    return {cell: cells for cell, cells in enumerate(sides) if len(cells) == fewest}
+
+
 def _list_plans(position: Position, decision: int) -> list[TurnPlan]:
     """List the plans that begin with a decision."""
     if position.fields[at.PHASE] != at.PLACEMENT:
         return [_add_movement(TurnPlan(), position, decision)]
 
-    plan = TurnPlan()
+    plan = TurnPlan(skips_placement=True)
     action = position.board.decode(decision)
     if action.kind is ActionKind.PLACE:
         code = position.fields[at.CODE + action.cell]
@@ -180,7 +228,9 @@ def _add_movement(plan: TurnPlan, position: Position, decision: int) -> TurnPlan
     actions = position.board.actions
     if actions.kind(decision) is not ActionKind.RAY:
         return plan
-    _, landing = actions.ray_endpoints(decision)
+    source, landing = actions.ray_endpoints(decision)
+    corners = _find_corners(position.board)
+    own_stack_code = at.STACK + position.fields[at.PLAYER]
     landing_code = position.fields[at.CODE + landing]
     crossed_codes = [position.fields[at.CODE + cell] for cell in actions.cells_between(decision)]
     return plan._replace(
@@ -189,4 +239,10 @@ def _add_movement(plan: TurnPlan, position: Position, decision: int) -> TurnPlan
         captures=any(code > at.MARKER_LAST for code in crossed_codes),
         crossed_markers=sum(at.EMPTY < code <= at.MARKER_LAST for code in crossed_codes),
         distance=len(crossed_codes) + 1,
+        loses_stack=landing_code != at.EMPTY and len(rings_at(position.board, position.state, source)) == 1,
+        enters_corner=source in corners.get(landing, ()) and landing_code == at.EMPTY,
+        walls_corner=any(
+            source in sides and position.fields[at.CODE + corner] == own_stack_code for corner, sides in corners.items()
+        ),
+        leaves_corner=source in corners,
     )

@@ -64,6 +64,7 @@ class ConditionType(StrEnum):
     NO_CHAMPION = "NoChampion"
     CHAMPION_WEAKER = "ChampionWeaker"
     CHAMPION_UNMEASURED = "ChampionUnmeasured"
+    SEARCHES_CUT_SHORT = "SearchesCutShort"
 
     # this process
     SERVICE_DOWN = "ServiceDown"

@@ -2,8 +2,8 @@
 
 The requests of a game go to the same worker, whose cache has the previous search, unless another one is much less busy.
 A request is preceded by its champion's net unless the worker has that already. So a new champion needs no pause, and a
-worker that was restarted needs no files. When a worker fails, only its open requests fail. Nothing here blocks the
-event loop.
+worker that was restarted needs no files. When a worker fails, its open requests are sent again. Nothing here blocks
+the event loop.
 """
 
 import asyncio
@@ -31,9 +31,15 @@ WAIT_S = 30.0  # how long a request waits for a worker that is starting
 START_S = 3600.0  # how long a worker may take to start; the first one on a machine compiles the rules
 HANG_S = MS_MAX / 1000 + 60.0  # a worker that takes longer for one response is restarted
 PAUSE_S = 1.0  # delay before a failed worker is restarted
+RETRIES_MAX = 5  # a request may be the reason why its workers die
+RETRY_S = MS_MAX / 1000  # no caller waits for an older request
 NODE_NICE = 10  # the same niceness as jobs have
 
 logger = logging.getLogger(__name__)
+
+
+class WorkerLostError(StorageError):
+    """The worker of a request has ended before its response."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,6 +113,20 @@ class MoveWorkerPool:
         `game` is any number that the requests of one game have in common. Raises BusyError if too many requests are
         open, and StorageError if no worker responds.
         """
+        # A request has no side effects and carries its own deadline, so a second worker takes only the time left.
+        clock = asyncio.get_running_loop().time
+        give_up_at = clock() + RETRY_S
+        for _ in range(RETRIES_MAX):
+            try:
+                return await self._request_once(task, content, champion, game)
+            except WorkerLostError:
+                if clock() >= give_up_at:
+                    raise
+        return await self._request_once(task, content, champion, game)
+
+    async def _request_once(
+        self, task: WorkerTask, content: bytes, champion: ChampionCheckpoint | None, game: int
+    ) -> WorkerHttpResponse:
         async with self._acquire_worker(game) as worker:
             if champion is not None and worker.champions.get(champion.game) != champion.sha256:
                 self._send_net(worker, champion)
@@ -232,7 +252,7 @@ class MoveWorkerPool:
         for request in worker.pending.values():
             request.watchdog.cancel()
             if not request.response.done():
-                request.response.set_exception(StorageError(f"the worker for this request {cause}; try again"))
+                request.response.set_exception(WorkerLostError(f"the worker for this request {cause}; try again"))
         worker.pending.clear()
 
 

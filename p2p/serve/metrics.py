@@ -12,6 +12,7 @@ from managers.serving.move_workers import MoveWorkerPool
 from p2p.api.health_metrics import build_condition_gauge, collect_duty_metrics
 from p2p.api.public.moves import ChampionProvider
 from ringrift_core.game.config_key import CONFIG_KEYS
+from ringrift_core.serving.web_game.worker_protocol import WebTaskResult
 
 BUCKETS_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0)
 
@@ -46,6 +47,15 @@ class ServeMetrics(Collector):
         self._null_moves = Counter(
             "ringrift_serve_null_moves", "Requests of the web game that got no move.", registry=self._registry
         )
+        self._searches = Counter(
+            "ringrift_serve_searches", "Moves of the web game that need a search.", registry=self._registry
+        )
+        self._cut_short = Counter(
+            "ringrift_serve_cut_short",
+            "Searches and turn checks that were cut short.",
+            ("part",),
+            registry=self._registry,
+        )
         self._registry.register(self)
 
     def record_request(self, route: str, status: int, caller: str, seconds: float) -> None:
@@ -57,6 +67,12 @@ class ServeMetrics(Collector):
     def count_unplayable_position(self) -> None:
         """Count a position that the web game has to play itself."""
         self._null_moves.inc()
+
+    def count_search(self, result: WebTaskResult) -> None:
+        """Count a move of the web game that needed a search."""
+        self._searches.inc()
+        self._cut_short.labels("search").inc(result.is_search_cut_short)
+        self._cut_short.labels("turn_check").inc(result.is_check_cut_short)
 
     def render(self) -> bytes:
         """Render all metrics in Prometheus's text format."""

@@ -51,7 +51,7 @@ from p2p.transport.server.error_responses import error_middleware
 from p2p.transport.server.json_io import Handlers, json_response, raw_json_response
 from p2p.transport.server.refusal_log import RefusalLog
 from ringrift_core.config.address_parsing import is_loopback_host
-from ringrift_core.config.environment import ConfigError, read_secret
+from ringrift_core.config.environment import MOVE_PRECISION, ConfigError, read_secret, read_variable
 from ringrift_core.config.settings_sections import NotifySettings
 from ringrift_core.errors import StorageError
 from ringrift_core.serving.schemas import MS_MAX
@@ -94,6 +94,7 @@ class MoveServer:
     """Wires up a move server. The constructor reads the files that the options name, and starts nothing."""
 
     def __init__(self, options: ServeOptions, environment: Mapping[str, str]) -> None:
+        read_variable(MOVE_PRECISION, environment)  # refuses a wrong value here rather than in every worker
         self._options = options
         self._workers = MoveWorkerPool(options.workers, device=options.device)
         self._clock = time.time  # noqa: TID251 - the composition root
@@ -116,6 +117,7 @@ class MoveServer:
         )
         self._notifiers = _build_notifiers(options, environment, self._conditions, self._clock)
         self._web_game = WebGameApi(self._workers, self._champions, self._metrics, self._clock, options.search_s_max)
+        self._conditions.add_source(self._web_game.overload.conditions)
         web_game_paths = [route.split()[1] for route in self._web_game.handlers]
         self._guard = ServeRequestGuard(ROUTES, web_game_paths, options, self._metrics)
         if options.tokens is not None:

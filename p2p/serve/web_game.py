@@ -21,6 +21,7 @@ from p2p.api.public.moves import (
 )
 from p2p.api.route_spec import GAME_BYTES_MAX
 from p2p.serve.metrics import ServeMetrics
+from p2p.serve.overload import OverloadMonitor
 from p2p.transport.server.connection_acceptor import enlarge_read_buffer
 from p2p.transport.server.error_responses import RequestError
 from p2p.transport.server.json_io import Handlers, raw_json_response, read_body
@@ -71,6 +72,7 @@ class WebGameApi:
         self._metrics = metrics
         self._clock = clock
         self._search_s_max = inf if search_s_max is None else search_s_max
+        self.overload = OverloadMonitor(clock, is_time_limited=search_s_max is not None)
         self._uploads_bytes = 0
         self._warnings = RateLimitBucket(WARNINGS_BURST, WARNINGS_PER_S, WARNINGS_BURST, time.monotonic())
         self.handlers: Handlers = {
@@ -106,6 +108,9 @@ class WebGameApi:
             if self._warnings.try_acquire(time.monotonic()):
                 logger.warning("no move for game %r, so the game plays a random one: %r", body.game_state.id, detail)
 
+        if result.has_searched:
+            self._metrics.count_search(result)
+            self.overload.record(result)
         response = responses.build_move_response(body, result, net, time.monotonic() - started_at)
         return _json_response(response | {"detail": detail})
 

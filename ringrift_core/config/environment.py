@@ -31,6 +31,7 @@ NO_HOME = Path("/nonexistent")  # the home folder of users without one
 GPU_LEASES = "RINGRIFT_JOB_GPU_LEASES"  # set by a node for its jobs, not by users
 BACKGROUND_JOB = "RINGRIFT_JOB_BACKGROUND"  # also set by a node
 LOCAL_CLUSTER_NODE = "RINGRIFT_LOCAL_CLUSTER_NODE"  # set by `up` for its nodes, which get no secrets of the machine
+MOVE_PRECISION = "RINGRIFT_MOVE_PRECISION"
 DEFAULT_URL = "http://localhost:8770"
 URL_VARIABLES = ("RINGRIFT_P2P_URL", "P2P_ORCHESTRATOR_URL", "RINGRIFT_COORDINATOR_URL")  # in order of precedence
 # For each provider: the variable with the public address, and the prefix of those with the public ports
@@ -120,6 +121,12 @@ def _parse_node_name(text: str) -> str:
     return text
 
 
+def _parse_precision(text: str) -> str:
+    if text.lower() not in {"auto", "fp32"}:
+        raise ValueError(text)
+    return text.lower()
+
+
 BOOLEAN = EnvValueType("true or false", _parse_boolean)
 SHARE = EnvValueType("a fraction between 0 and 1, such as 0.85", _parse_fraction)
 COUNT = EnvValueType("a number of games, such as 50", _parse_count)
@@ -131,6 +138,7 @@ PORT = EnvValueType(f"a port from 1 to {PORT_MAX}", _parse_port)
 SECONDS = EnvValueType(f"a number of seconds from 1 to {SECONDS_MAX}, such as 300", _parse_seconds)
 URL = EnvValueType("a URL such as http://localhost:8770, without a user, a query or a fragment", _parse_url)
 ONLY_TRUE = EnvValueType("true, or remove the variable", _require_true)
+PRECISION = EnvValueType("auto or fp32", _parse_precision)
 ADDRESSES = EnvValueType("addresses such as gpu-1:8770,gpu-2:8770", str)
 ADDRESS = EnvValueType("an address such as 0.0.0.0", str)
 TEXT = EnvValueType("any text", str)
@@ -213,6 +221,12 @@ VARIABLES = {
         "folder for compiled kernels",
         TEXT,
         default="`ringrift` in `$XDG_CACHE_HOME` or `~/.cache`, or in the temporary folder if there is no home folder",
+    ),
+    MOVE_PRECISION: EnvVariable(
+        "precision of champions and `expert` in served moves, hints and games on the dashboard: `auto` is int8 on a "
+        "CPU where that is fast and accurate",
+        PRECISION,
+        default="`auto`",
     ),
     "RINGRIFT_ADMIN_TOKEN": EnvVariable(
         "token that authorizes changes; takes precedence over `node.admin_token_file`",

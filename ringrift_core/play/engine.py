@@ -22,7 +22,7 @@ from ringrift_core.play.schemas import HintResponse
 from ringrift_core.play.winning_line import extend_winning_line
 from ringrift_core.players.baselines import Player
 from ringrift_core.players.difficulty_levels import LEVEL_PREFIX, find_level
-from ringrift_core.players.factory import NamedEvaluator, build_player, load_evaluator
+from ringrift_core.players.factory import NamedEvaluator, build_player, load_move_evaluator
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, EXPERT_V1
 from ringrift_core.players.policy_player import create_level_player
 from ringrift_core.players.search_player import SearchPlayer
@@ -166,7 +166,7 @@ class PlayEngine:
     def _load_evaluator(self, who: str, key: ConfigKey) -> NamedEvaluator:
         with self._loading:
             cached = self._evaluators.pop((who, key), None)
-            evaluator = cached or load_evaluator(who, key, device="cpu", deterministic=True)
+            evaluator = cached or load_move_evaluator(who, key)
             self._evaluators[who, key] = evaluator  # the most recently used one comes last
             while len(self._evaluators) > CACHED_EVALUATORS_MAX:
                 del self._evaluators[next(iter(self._evaluators))]

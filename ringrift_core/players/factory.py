@@ -95,6 +95,17 @@ def load_evaluator(name: str, key: ConfigKey, *, device: str = "auto", determini
     return name_net_evaluator(name, checkpoint, evaluator, evaluator.batch)
 
 
+def load_move_evaluator(name: str, key: ConfigKey, device: str = "cpu") -> NamedEvaluator:
+    """Load an evaluator for moves that a person waits for. A frozen net stays in fp32, so that it keeps its moves."""
+    loaded = load_evaluator(name, key, device=device, deterministic=True)
+    is_frozen = names.normalize_player_name(name) in {*names.VERSIONED_EXPERTS, names.OUTSIDER}
+    if loaded.version is not None and not is_frozen:
+        from ringrift_core.nn.autotune.inference_settings import use_move_precision  # noqa: PLC0415
+
+        use_move_precision(loaded.evaluator)
+    return loaded
+
+
 def _explain_unknown_net(name: str) -> str:
     if name in names.BUILT_IN_PLAYERS or name == "human":
         return f"{name} cannot be used here; choose random, heuristic, expert or the path of a net (.pth)"

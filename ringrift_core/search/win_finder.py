@@ -7,6 +7,7 @@ it, and the net learns to expect only what the search has found (docs/design/sea
 from collections.abc import Iterable
 from dataclasses import replace
 from functools import cache
+from threading import local
 
 import numpy as np
 import numpy.typing as npt
@@ -30,6 +31,9 @@ TRIES_MAX = 128  # positions that it tries per decision; chain captures and orde
 WIN_SURPRISE = 10.0  # nats; gives these rare samples the highest weight in training
 # Largest board to solve at every decision; a turn on a large one takes about a hundred times as long.
 WIN_CELLS_MAX = 64
+KEPT_EFFORT_MAX = 1 << 14  # the arrays for a larger effort are freed after each call
+
+_thread_solvers = local()
 
 
 def solve_positions(
@@ -43,7 +47,7 @@ def solve_positions(
         raise InvalidArgumentError(f"the solver needs states of the given game, and an effort from 1 to {EFFORT_MAX}")
     verdicts = np.zeros(len(states), np.int8)
     rows = jit.as_kernel_arg(np.array(states, np.int16, order="C"))
-    arrays = allocate_solver(board, players, effort)
+    arrays = _get_thread_solver(board, players, effort)
     solve_turns(jit.as_kernel_arg(board.flat), rows, arrays, effort, jit.as_kernel_arg(verdicts))
     return verdicts
 
@@ -68,6 +72,17 @@ def allocate_solver(board: Board, players: int, effort_max: int) -> SolverArrays
         "scratch": np.zeros(scratch_length(board), np.int16),
     }
     return SolverArrays(**{name: jit.as_kernel_arg(array) for name, array in arrays.items()})
+
+
+def _get_thread_solver(board: Board, players: int, effort: int) -> SolverArrays:
+    """Return this thread's arrays for a game; allocating them takes longer than solving most positions."""
+    if effort > KEPT_EFFORT_MAX:
+        return allocate_solver(board, players, effort)
+    solvers: dict[str, SolverArrays] = vars(_thread_solvers)
+    key = f"{board.board_type} {players}"
+    if key not in solvers:
+        solvers[key] = allocate_solver(board, players, KEPT_EFFORT_MAX)
+    return solvers[key]
 
 
 def is_small_enough_to_solve(key: ConfigKey) -> bool:

@@ -14,7 +14,7 @@ from ringrift_core.nn.formats.checkpoint import parse_checkpoint
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator, all_finite
 from ringrift_core.players.difficulty_levels import CHAMPION
-from ringrift_core.players.factory import NamedEvaluator, load_evaluator
+from ringrift_core.players.factory import NamedEvaluator, load_move_evaluator
 from ringrift_core.serving.move_request import ResolvedMoveRequest
 from ringrift_core.serving.schemas import ServedPlayer
 
@@ -24,7 +24,7 @@ InUse = Callable[[NetEvaluator], bool]  # whether a search still needs an evalua
 
 
 class EvaluatorCache:
-    """Loads evaluators when they are first needed. Nets run in fp32: autotuning would delay requests."""
+    """Loads evaluators when they are first needed."""
 
     def __init__(self, device: str, worker_index: int = 0) -> None:
         """Select the worker's device. Raises StorageError if it does not exist.
@@ -50,7 +50,7 @@ class EvaluatorCache:
         if name == CHAMPION and (entry is None or entry.sha256 != champion_sha256):
             raise StorageError(f"cannot load the champion of {key}; see the server log for details")
         if entry is None:
-            entry = self._loaded[key, name] = load_evaluator(name, key, device=str(self._device), deterministic=True)
+            entry = self._loaded[key, name] = load_move_evaluator(name, key, str(self._device))
         return entry
 
     def load_champion(self, key: ConfigKey, path: Path, content: bytes, in_use: InUse = lambda _: True) -> ServedPlayer:
@@ -88,6 +88,7 @@ class EvaluatorCache:
     def _create_evaluator(self, net: Net) -> NetEvaluator:
         evaluator = inference_settings.make_evaluator(net, self._device, deterministic=True)
         _require_finite_outputs(evaluator)
+        inference_settings.use_move_precision(evaluator)
         return evaluator
 
 

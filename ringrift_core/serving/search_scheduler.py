@@ -58,6 +58,7 @@ class SearchResult:
     best: int
     branches: dict[int, RootBranch]  # by visited decision
     sims: int  # the part of the budget that was spent
+    is_cut_short: bool = False  # by its deadline, or because its lane was full
 
 
 # Pairs of request number and result. The result is None if no slot became free before the deadline.
@@ -67,6 +68,7 @@ FinishedSearches = list[tuple[int, SearchResult | None]]
 class _PendingSearch(NamedTuple):
     number: int  # identifies the request
     query: SearchQuery
+    is_cut_short: bool = False
 
 
 class _LaneKey(NamedTuple):
@@ -115,8 +117,11 @@ class EvaluatorSearchPool:
             search.feed_evaluation(self.evaluator.evaluate(positions))
 
         now = clock()
-        overdue_slots = [slot for slot, (_, query) in self._running.items() if query.until <= now]
+        overdue_slots = [slot for slot, pending in self._running.items() if pending.query.until <= now]
         if overdue_slots:
+            for slot in set(overdue_slots) - set(search.finished(slots).tolist()):
+                pending = self._running[slot]
+                self._running[slot] = pending._replace(is_cut_short=pending.query.sims > 0)
             search.stop(np.array(overdue_slots))
         return [*self._pop_finished(search.finished(slots)), *self._drop_expired(now)]
 
@@ -133,11 +138,11 @@ class EvaluatorSearchPool:
             return
 
         new_searches = {slot: self.waiting.popleft() for slot in free_slots}
-        states = np.stack([query.game.row for _, query in new_searches.values()])
-        budgets = np.array([query.sims for _, query in new_searches.values()])
+        states = np.stack([query.game.row for _, query, _ in new_searches.values()])
+        budgets = np.array([query.sims for _, query, _ in new_searches.values()])
         seeds = np.ones(len(free_slots), np.int64)
         self._search.begin(np.array(free_slots), states, budgets, seeds, noise=False)
-        for slot, (_, query) in new_searches.items():
+        for slot, (_, query, _) in new_searches.items():
             if query.root_logits is not None:
                 self._search.restrict_root(slot, query.root_logits)
         self._running |= new_searches
@@ -149,7 +154,7 @@ class EvaluatorSearchPool:
         return [self._pop_result(roots, i, slot) for i, slot in enumerate(slots.tolist())]
 
     def _pop_result(self, roots: RootResults, i: int, slot: int) -> tuple[int, SearchResult]:
-        number, query = self._running.pop(slot)
+        number, query, is_cut_short = self._running.pop(slot)
         priors = self._search.prior(slot)
         branches = self._search.root_branches(slot)
         # A proof can add visits without using simulations, so cap the count at the budget.
@@ -160,10 +165,10 @@ class EvaluatorSearchPool:
             decision = int(roots.best[i])
         else:
             decision = choose_varied_decision(self._search, slot, query.game.row, query.variety_rng, query.root_logits)
-        return number, SearchResult(ids, priors, values, decision, branches, sims)
+        return number, SearchResult(ids, priors, values, decision, branches, sims, is_cut_short)
 
     def _drop_expired(self, now: float) -> FinishedSearches:
-        expired_searches: FinishedSearches = [(number, None) for number, query in self.waiting if query.until <= now]
+        expired_searches: FinishedSearches = [(number, None) for number, query, _ in self.waiting if query.until <= now]
         if expired_searches:
             self.waiting = deque(search for search in self.waiting if search.query.until > now)
         return expired_searches
@@ -189,13 +194,14 @@ class SearchScheduler:
     def enqueue_search(self, number: int, query: SearchQuery) -> None:
         """Queue a search for the request with this number."""
         lane = self._get_or_create_lane(query)
-        if lane.is_full and query.may_shorten:
-            query = replace(query, sims=min(query.sims, SHORT_SIMS_MAX))
+        is_shortened = lane.is_full and query.may_shorten and query.sims > SHORT_SIMS_MAX
+        if is_shortened:
+            query = replace(query, sims=SHORT_SIMS_MAX)
             lane = self._get_or_create_lane(query)
         if not lane.is_busy:
             # A lane that was idle starts at the lowest running time of the busy lanes, so it cannot save up time.
             lane.used_s = min((other.used_s for other in self._lanes.values() if other.is_busy), default=0.0)
-        lane.waiting.append(_PendingSearch(number, query))
+        lane.waiting.append(_PendingSearch(number, query, is_shortened))
 
     def cancel(self, number: int) -> None:
         """Drop the queued or running search of a request, if it has one."""

@@ -11,8 +11,10 @@ import numba
 import numpy as np
 import torch
 
+from ringrift_core.config.environment import MOVE_PRECISION, copy_environment, read_variable
 from ringrift_core.errors import StorageError
 from ringrift_core.game import GameBatch
+from ringrift_core.game.rules import jit
 from ringrift_core.nn.autotune.accuracy import find_accurate_dtype
 from ringrift_core.nn.autotune.result_cache import load_or_measure
 from ringrift_core.nn.autotune.speed_measurement import (
@@ -30,7 +32,7 @@ from ringrift_core.nn.backends.gpu_transfer import CPU
 from ringrift_core.nn.kernels.int8_tile import FEATURES
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator, split_positions
-from ringrift_core.search.evaluator import Positions
+from ringrift_core.search.evaluator import Evaluator, Positions
 
 CPU_BATCHES = (64, 128, 256)
 CPU_FIRST = 16  # size of the warm-up batch on a CPU, which need not match the timed one
@@ -40,6 +42,7 @@ PLIES = 30  # length of the random games whose positions are used for measuring
 PRECISION_ERROR_MAX = 0.02  # largest policy distance from fp32; with more, honest guests could fail audits
 CHECK_POSITIONS = 64  # number of positions on which that distance is measured
 SEED_STEP = 104729  # a prime that spreads the seeds of the random games
+HAS_FAST_INT8 = "+avx2" in FEATURES
 
 DETERMINISTIC = TunedSettings(precision="fp32", batch=256, positions_per_s=0.0)
 
@@ -100,7 +103,7 @@ def _candidate_precisions(device: torch.device) -> dict[str, torch.dtype]:
     several times slower.
     """
     precisions = dict(supported_precisions(device))
-    if device.type == CPU and "+avx2" in FEATURES:
+    if device.type == CPU and HAS_FAST_INT8:
         del precisions["fp32"]
     return precisions
 
@@ -148,6 +151,17 @@ def make_evaluator(net: Net, device: torch.device, *, deterministic: bool = Fals
     fastest = supported_precisions(device)[settings.precision]
     dtype = choose_safe_dtype(net, device, fastest)
     return NetEvaluator(net, device, dtype, settings.batch, may_compile=may_compile, tuned_dtype=fastest)
+
+
+def use_move_precision(evaluator: Evaluator) -> None:
+    """Switch a deterministic evaluator to the fastest accurate precision for the small batches of a single game.
+
+    Nothing is timed, because that would delay a person. On a GPU, such batches take as long in any precision.
+    """
+    may_use_int8 = HAS_FAST_INT8 and jit.COMPILED and read_variable(MOVE_PRECISION, copy_environment()) != "fp32"
+    if may_use_int8 and isinstance(evaluator, NetEvaluator) and evaluator.device.type == CPU:
+        evaluator.tuned_dtype = torch.int8
+        load_net_into_evaluator(evaluator, evaluator.net)
 
 
 def load_net_into_evaluator(evaluator: NetEvaluator, net: Net) -> None:

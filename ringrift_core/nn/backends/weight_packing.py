@@ -154,7 +154,7 @@ def pack_int8_trunk(net: Net, pairs: NeighbourTaps, *, used: bool) -> Int8Trunk:
         "input_scales": input_scales,
         "pools": torch.cat(pools),
         "around": channels * around.view(-1, CELLS, len(taps)).transpose(1, 2),
-        "x": torch.zeros(len(around) * channels),
+        "x": torch.zeros(round_up(len(around), LANES) * channels),
         "hidden": torch.zeros(len(around) * channels),
         "scaled": torch.zeros(cells * channels),
         "rounded": torch.zeros((cells + 1) * channels, dtype=torch.int8),

@@ -78,7 +78,7 @@ class Int8Trunk(NamedTuple):
     hidden: Floats  # activations between the two convolutions of a block
     scaled: Floats  # the input of a convolution times its scales
     rounded: Words  # int8 [cell + 1][channel] the input of a convolution, then zeros for what is off the board
-    pooled: Floats  # [2][channel] mean and largest value over the cells
+    pooled: Floats  # [2][channel] sum and largest value over the cells
     shift: Floats  # [channel] what a convolution adds to each cell
     scale: Floats  # [channel] the real value of one integer step of a convolution's sums
 

@@ -1,4 +1,7 @@
-"""The forward pass on a CPU: computes logits and pooled features from raw observations."""
+"""The forward pass on a CPU: computes logits and pooled features from raw observations.
+
+In fp32, each lane holds a position. In int8, the lanes hold the cells of one position, so a batch needs no padding.
+"""
 
 from ringrift_core.game.rules.jit import Rows, Words, entry, kernel
 from ringrift_core.nn.kernels import arrays
@@ -11,12 +14,13 @@ from ringrift_core.nn.kernels.arrays import (
     TrunkWeightArrays,
 )
 from ringrift_core.nn.kernels.float_matmul import LANES
-from ringrift_core.nn.kernels.int8_trunk import run_int8_trunk
-from ringrift_core.nn.kernels.simd_rows import transpose
+from ringrift_core.nn.kernels.int8_trunk import pool_int8_features, run_int8_trunk
+from ringrift_core.nn.kernels.simd_rows import copy_row, transpose
 from ringrift_core.nn.kernels.trunk import add_matmul, embed_cell, mean_max_pool, relu, run_residual_block
 
 VECTOR = 16  # length of the source and landing vectors of RAY ids
 SCALE = 0.25  # 1 / sqrt(VECTOR), which scales the dot product of the two vectors
+ALL_LANES = -1  # in place of a position's lane: its cells are spread over the lanes
 
 
 @kernel
@@ -32,14 +36,12 @@ def run_stem(trunk: TrunkWeightArrays, scratch: Scratch, cells: Rows, shift: Flo
 
 
 @kernel
-def compute_policy_planes(trunk: TrunkWeightArrays, policy: PolicyHeadArrays, scratch: Scratch) -> None:
-    """Compute `scratch.planes`: the policy planes of each cell, then one row for the SPECIAL ids."""
+def compute_policy_planes(trunk: TrunkWeightArrays, policy: PolicyHeadArrays, scratch: Scratch, rows: int) -> None:
+    """Compute the policy planes of the first `rows` rows of `scratch.active`, and the last row for the SPECIAL ids."""
     channels = len(scratch.turned) // LANES
-    for cell in range(len(scratch.x)):
-        out = scratch.planes[cell]
-        for i in range(len(out)):
-            out[i] = policy.planes_bias[i]
-        add_matmul(trunk, scratch.active, cell * channels * LANES, channels, policy.planes, out)
+    for row in range(rows):
+        copy_row(scratch.planes[row], policy.planes_bias)
+        add_matmul(trunk, scratch.active, row * channels * LANES, channels, policy.planes, scratch.planes[row])
 
     out = scratch.planes[len(scratch.x)][: len(policy.special_bias)]
     for i in range(len(out)):
@@ -48,19 +50,31 @@ def compute_policy_planes(trunk: TrunkWeightArrays, policy: PolicyHeadArrays, sc
 
 
 @kernel
+def locate_planes(scratch: Scratch, lane: int, cell: int) -> tuple[int, int]:
+    """Return the row and the lane of `scratch.planes` that hold a cell of the position in `lane`."""
+    if lane != ALL_LANES:
+        return cell, lane
+    if cell == len(scratch.x):  # the SPECIAL ids
+        return cell, 0
+    return cell // LANES, cell % LANES
+
+
+@kernel
 def action_logit(policy: PolicyHeadArrays, scratch: Scratch, lane: int, action: int) -> float:
     """Return the logit of an id that is not a line or a region."""
     lookup = policy.ids[action]
-    source = scratch.planes[lookup[arrays.CELL]]
+    source_row, source_lane = locate_planes(scratch, lane, lookup[arrays.CELL])
+    source = scratch.planes[source_row]
     plane = lookup[arrays.PLANE]
     if lookup[arrays.LANDING] == arrays.NONE:
-        return source[plane * LANES + lane]
+        return source[plane * LANES + source_lane]
 
     # A RAY id scores the dot product of a vector of its source with a vector of its landing cell.
-    landing = scratch.planes[lookup[arrays.LANDING]]
+    landing_row, landing_lane = locate_planes(scratch, lane, lookup[arrays.LANDING])
+    landing = scratch.planes[landing_row]
     product = 0.0
     for i in range(plane, plane + VECTOR):
-        product += source[i * LANES + lane] * landing[(i + VECTOR) * LANES + lane]
+        product += source[i * LANES + source_lane] * landing[(i + VECTOR) * LANES + landing_lane]
     return policy.reach[lookup[arrays.BIAS]] + product * SCALE
 
 
@@ -72,9 +86,44 @@ def mean_logit_over_cells(
     total = 0.0
     member = first
     while member < len(cells) and member_of[member] == member_of[first]:
-        total += scratch.planes[cells[member]][policy.ids[action][arrays.PLANE] * LANES + lane]
+        row, cell_lane = locate_planes(scratch, lane, cells[member])
+        total += scratch.planes[row][policy.ids[action][arrays.PLANE] * LANES + cell_lane]
         member += 1
     return total / (member - first), member - first
+
+
+@kernel
+def run_fp32_group(
+    trunk: TrunkWeightArrays, policy: PolicyHeadArrays, scratch: Scratch, cells: Rows, shift: FloatRows, start: int
+) -> None:
+    """Compute the pooled features and policy planes of up to LANES positions from `start` on."""
+    run_stem(trunk, scratch, cells, shift, start, min(LANES, len(cells) - start))
+    for block in range(len(trunk.blocks)):
+        relu(scratch.x, scratch.active)
+        run_residual_block(trunk, block, scratch, scratch.x, scratch.active, scratch.hidden)
+    relu(scratch.x, scratch.active)
+    mean_max_pool(scratch.active, scratch.pooled)
+    compute_policy_planes(trunk, policy, scratch, len(scratch.x))
+
+
+@kernel
+def run_int8_position(
+    trunk: TrunkWeightArrays, int8: Int8Trunk, policy: PolicyHeadArrays, scratch: Scratch, cells: Words, shift: Floats
+) -> None:
+    """Compute one position's pooled features in lane 0, and its policy planes in ALL_LANES."""
+    cell_count = len(scratch.x)
+    channels = len(shift)
+    run_int8_trunk(trunk, int8, cells, shift, cell_count)
+    pool_int8_features(int8, cell_count)
+    for i in range(channels):
+        scratch.pooled[0][i * LANES] = int8.pooled[i] / cell_count
+        scratch.pooled[1][i * LANES] = int8.pooled[channels + i]
+
+    rows = (cell_count + LANES - 1) // LANES
+    for row in range(rows):
+        transpose(scratch.active[row], int8.x[row * LANES * channels :], LANES, channels)
+    relu(scratch.active[:rows], scratch.active)
+    compute_policy_planes(trunk, policy, scratch, rows)
 
 
 @entry("trunk rounded policy work bytes floats_rows longs ints longs longs floats floats_rows")
@@ -98,34 +147,24 @@ def run_forward_pass(
     """
     member = 0
     channels = len(scratch.turned) // LANES
-    for start in range(0, len(cells), LANES):
-        count = min(LANES, len(cells) - start)
-        # Run the trunk. Only a quantised net has int8 matrices.
-        if len(int8.matrices):
-            for lane in range(count):
-                run_int8_trunk(trunk, int8, cells[start + lane], shift[start + lane], scratch.hidden, lane)
-            for cell in range(len(scratch.x)):
-                transpose(scratch.x[cell], scratch.hidden[cell], LANES, channels)
-        else:
-            run_stem(trunk, scratch, cells, shift, start, count)
-            for block in range(len(trunk.blocks)):
-                relu(scratch.x, scratch.active)
-                run_residual_block(trunk, block, scratch, scratch.x, scratch.active, scratch.hidden)
+    is_int8 = len(int8.matrices) > 0  # only a quantised net has these
+    for position in range(len(cells)):
+        lane = 0 if is_int8 else position % LANES
+        if is_int8:
+            run_int8_position(trunk, int8, policy, scratch, cells[position], shift[position])
+        elif lane == 0:
+            run_fp32_group(trunk, policy, scratch, cells, shift, position)
 
-        relu(scratch.x, scratch.active)
-        mean_max_pool(scratch.active, scratch.pooled)
-        compute_policy_planes(trunk, policy, scratch)
-
-        # Copy each position's results out of its lane.
-        for lane in range(count):
-            for i in range(channels):
-                pooled[start + lane][i] = scratch.pooled[0][i * LANES + lane]
-                pooled[start + lane][channels + i] = scratch.pooled[1][i * LANES + lane]
-            for i in range(offsets[start + lane], offsets[start + lane + 1]):
-                if member < len(member_of) and member_of[member] == i:
-                    logits[i], size = mean_logit_over_cells(
-                        policy, scratch, lane, ids[i], member_of, member_cell, member
-                    )
-                    member += size
-                else:
-                    logits[i] = action_logit(policy, scratch, lane, ids[i])
+        # Copy the position's results out of the scratch memory.
+        for i in range(channels):
+            pooled[position][i] = scratch.pooled[0][i * LANES + lane]
+            pooled[position][channels + i] = scratch.pooled[1][i * LANES + lane]
+        planes_lane = ALL_LANES if is_int8 else lane
+        for i in range(offsets[position], offsets[position + 1]):
+            if member < len(member_of) and member_of[member] == i:
+                logits[i], size = mean_logit_over_cells(
+                    policy, scratch, planes_lane, ids[i], member_of, member_cell, member
+                )
+                member += size
+            else:
+                logits[i] = action_logit(policy, scratch, planes_lane, ids[i])

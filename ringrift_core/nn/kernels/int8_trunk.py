@@ -12,7 +12,6 @@ from ringrift_core.game.rules.jit import Words, kernel
 from ringrift_core.nn.kernels import arrays
 from ringrift_core.nn.kernels.arrays import (
     ZERO,
-    FloatRows,
     Floats,
     Int8Trunk,
     Single,
@@ -31,20 +30,27 @@ LEAST_BITS = 1 << 29  # the bits of the float 1e-19, which stands in for the lar
 
 
 @kernel
-def add_pooling_bias(int8: Int8Trunk, block: int, cells: int) -> None:
-    """Add a block's global pooling bias, a linear map of the mean and maximum of relu(x), to `int8.shift`."""
-    shift = int8.shift
+def pool_int8_features(int8: Int8Trunk, cells: int) -> None:
+    """Write the sum and the maximum of relu(x) over the cells to `int8.pooled`."""
     pooled = int8.pooled
     channels = len(int8.shift)
-    mean = pooled[:channels]
+    total = pooled[:channels]
     largest = pooled[channels:]
     for i in range(len(pooled)):
         pooled[i] = ZERO
     for cell in range(cells):
         source = int8.x[cell * channels : (cell + 1) * channels]
-        add_rectified_row(mean, source)
+        add_rectified_row(total, source)
         maximise_row(largest, source)
 
+
+@kernel
+def add_pooling_bias(int8: Int8Trunk, block: int, cells: int) -> None:
+    """Add a block's global pooling bias, a linear map of the mean and maximum of relu(x), to `int8.shift`."""
+    shift = int8.shift
+    pooled = int8.pooled
+    channels = len(int8.shift)
+    pool_int8_features(int8, cells)
     for row in range(len(pooled)):
         weights = int8.pools[block * len(pooled) + row]
         factor = pooled[row] / Single(cells if row < channels else 1)
@@ -113,15 +119,10 @@ def run_int8_block(trunk: TrunkWeightArrays, int8: Int8Trunk, block: int, cells:
 
 
 @kernel
-def run_int8_trunk(
-    trunk: TrunkWeightArrays, int8: Int8Trunk, observation: Words, shift: Floats, out: FloatRows, lane: int
-) -> None:
-    """Write the output of the blocks for one position to a lane of out[cell][lane][channel]."""
-    cells = len(out)
+def run_int8_trunk(trunk: TrunkWeightArrays, int8: Int8Trunk, observation: Words, shift: Floats, cells: int) -> None:
+    """Write the output of the blocks for one position to `int8.x`."""
     channels = len(shift)
     for cell in range(cells):
         embed_cell(trunk, observation, cell, shift, int8.x[cell * channels : (cell + 1) * channels])
     for block in range(len(trunk.blocks)):
         run_int8_block(trunk, int8, block, cells)
-    for cell in range(cells):
-        copy_row(out[cell][lane * channels :], int8.x[cell * channels : (cell + 1) * channels])

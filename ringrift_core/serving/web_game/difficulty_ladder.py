@@ -1,23 +1,27 @@
 """The players of difficulties 1 to 10. Run benchmarks/web_game_ladder.py whenever a net or a number here changes."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from ringrift_core.players.difficulty_levels import CHAMPION
-from ringrift_core.players.names import EXPERT_V1, NEWEST_EXPERT
+from ringrift_core.players.names import EXPERT, EXPERT_V1, NEWEST_EXPERT
 from ringrift_core.serving.schemas import SIMS_MAX, ServedPlayer
+
+CHECK_SHARE = 0.25  # of a tier's `think_time_ms`
 
 
 @dataclass(frozen=True, slots=True)
 class TierNet:
     """The net that handles a request."""
 
-    name: str  # CHAMPION, or the versioned name of a bundled net
+    name: str  # CHAMPION, or the name of a bundled net
     champion_sha256: str | None = None
 
     @property
     def model_id(self) -> str:
         """The name of the net in responses."""
-        return self.name if self.champion_sha256 is None else f"{self.name}-{self.champion_sha256[:12]}"
+        if self.champion_sha256 is not None:
+            return f"{self.name}-{self.champion_sha256[:12]}"
+        return NEWEST_EXPERT if self.name == EXPERT else self.name
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +36,12 @@ class DifficultyTier:
     # A top tier uses the best net and the newest search. The others have a fixed strength, so they use `expert-v1`.
     is_top: bool = False
     search_share: float = 1.0  # the share of `think_time_ms` after which the search is cut short
+    checked_replies: int = 0  # positions that the check for winning replies may solve (reply_check.py)
+
+    @property
+    def check_s(self) -> float:
+        """The time that the check for winning replies may take after the search's deadline."""
+        return CHECK_SHARE * self.think_time_ms / 1000
 
     @property
     def search_s(self) -> float:
@@ -50,10 +60,11 @@ class DifficultyTier:
         if not self.is_top:
             return TierNet(EXPERT_V1)
         if champion is None or champion.weaker_than_bundled:
-            return TierNet(NEWEST_EXPERT)
+            return TierNet(EXPERT)
         return TierNet(CHAMPION, champion.sha256)
 
 
+_TOP = DifficultyTier(temperature=0.0, sims=0, think_time_ms=0, is_top=True, checked_replies=20_000)
 LADDER = {
     1: DifficultyTier(temperature=None, sims=0, think_time_ms=150),
     2: DifficultyTier(temperature=4.0, sims=0, think_time_ms=200),
@@ -64,8 +75,8 @@ LADDER = {
     7: DifficultyTier(temperature=0.3, sims=6, think_time_ms=7500, considered=2),
     8: DifficultyTier(temperature=0.3, sims=10, think_time_ms=9600, considered=3),
     # A person waits for two or more searches in each turn, and a busy server needs time in reserve.
-    9: DifficultyTier(temperature=0.0, sims=128, think_time_ms=12_600, is_top=True, search_share=1 / 3),
-    10: DifficultyTier(temperature=0.0, sims=SIMS_MAX, think_time_ms=16_000, is_top=True, search_share=1 / 2),
+    9: replace(_TOP, sims=128, think_time_ms=12_600, search_share=1 / 3),
+    10: replace(_TOP, sims=SIMS_MAX, think_time_ms=16_000, search_share=1 / 2),
 }
 # The web game may request an evaluation after every move.
 EVALUATION_TIER = DifficultyTier(temperature=0.0, sims=16, think_time_ms=1000, is_top=True)

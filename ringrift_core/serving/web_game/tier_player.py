@@ -1,9 +1,10 @@
 """TierPlayer: chooses a decision at one difficulty. Its generators yield searches, as in move_response.py."""
 
-from collections.abc import Generator
+from collections.abc import Generator, Sequence
 from dataclasses import dataclass, replace
 from itertools import islice
 from math import inf
+from time import monotonic
 from typing import NamedTuple
 
 import numpy as np
@@ -19,9 +20,10 @@ from ringrift_core.search.settings import NEWEST_SEARCH, default_settings
 from ringrift_core.serving.search_scheduler import SearchQuery, SearchResult
 from ringrift_core.serving.web_game.difficulty_ladder import DifficultyTier
 from ringrift_core.serving.web_game.position_decoding import build_game
+from ringrift_core.serving.web_game.reply_check import ReplyCheck
 from ringrift_core.serving.web_game.request_schemas import WebCallerKind
 from ringrift_core.serving.web_game.safe_moves import HangingMoveLookahead
-from ringrift_core.serving.web_game.turn_planner import TurnPlanner
+from ringrift_core.serving.web_game.turn_planner import PlannedDecision, TurnPlanner
 
 TOP_SETTINGS = widen_root(default_settings(NEWEST_SEARCH))
 SQUARE8_CENTRE = range(2, 6)
@@ -34,6 +36,9 @@ class ChosenDecision(NamedTuple):
     decision: int
     chances: list[float]
     sims: int = 0
+    is_search_cut_short: bool = False
+    is_check_cut_short: bool = False
+    continuation: Sequence[int] = ()  # the decisions that the search expects next
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,20 +69,40 @@ class TierPlayer:
         count = len(ranking) if self.tier.is_top else self.tier.considered
         is_safe = HangingMoveLookahead(position, caller).avoids_hang
         candidates = list(islice(filter(is_safe, ranking), count)) or ranking[:count]
+        if len(candidates) == 1:
+            return ChosenDecision(candidates[0], policy.values)
 
-        # A search decides among them, unless no slot becomes free before the deadline.
-        if len(candidates) > 1:
-            root_logits = {decision: scores[decision] for decision in candidates}
-            query = SearchQuery(game, self.net, self.tier.sims, self.deadline, root_logits)
-            if self.tier.is_top:
-                query = replace(query, settings=TOP_SETTINGS, variety_rng=rng, may_shorten=self.deadline < inf)
-            result = yield query
-            if result is not None and self.tier.is_top and caller is WebCallerKind.SERVER:
-                plan = yield from TurnPlanner(query).revise(result)
-                return ChosenDecision(plan.decision, plan.chances, result.sims)
-            if result is not None:
-                return ChosenDecision(result.best, result.values, result.sims)
-        return ChosenDecision(candidates[0], policy.values)
+        query = SearchQuery(game, self.net, self.tier.sims, self.deadline, {move: scores[move] for move in candidates})
+        if self.tier.is_top:
+            query = replace(query, settings=TOP_SETTINGS, variety_rng=rng, may_shorten=self.deadline < inf)
+        choice = yield from self._search(query, caller, policy)
+        if not self.tier.checked_replies:
+            return choice
+
+        # If the next player would win at once, search again among the decisions that prevent it.
+        check = ReplyCheck(position, caller, self.tier.checked_replies, self._is_check_late)
+        if not check.is_safe(choice.decision, choice.continuation) and (defences := check.list_safe(candidates)):
+            query = replace(query, root_logits={move: scores[move] for move in defences})
+            choice = yield from self._search(query, caller, policy)
+        return choice._replace(is_check_cut_short=choice.is_check_cut_short or check.is_cut_short)
+
+    def _search(
+        self, query: SearchQuery, caller: WebCallerKind, policy: SearchResult
+    ) -> Generator[SearchQuery, SearchResult | None, ChosenDecision]:
+        """Let a search choose among the query's decisions. Take the first if no slot is free before the deadline."""
+        result = yield query
+        if result is None:
+            return ChosenDecision(next(iter(query.root_logits or ())), policy.values, is_search_cut_short=True)
+
+        plan = PlannedDecision(result.best, result.values)
+        planner = TurnPlanner(query)
+        if self.tier.is_top and caller is WebCallerKind.SERVER:
+            plan = yield from planner.revise(result)
+        continuation = result.branches[plan.decision].line[1:] if plan.decision in result.branches else ()
+        return ChosenDecision(*plan, result.sims, result.is_cut_short, planner.is_cut_short, continuation)
+
+    def _is_check_late(self) -> bool:
+        return monotonic() > self.deadline + self.tier.check_s
 
     def estimate_win_chances(
         self, position: Position, sims: int

@@ -41,6 +41,7 @@ class TurnPlanner:
         self._agent_index = _get_moving_agent(self._root) - 1
         self._short_sims = min(query.sims, CONTINUATION_SIMS)
         self._searches_left = SEARCHES_MAX
+        self.is_cut_short = False  # whether one of its searches was
 
     def revise(self, result: SearchResult) -> Generator[SearchQuery, SearchResult | None, PlannedDecision]:
         """Keep the decision that the query's search has chosen, or find one that is better under the restrictions."""
@@ -136,6 +137,7 @@ class TurnPlanner:
         """Run a search. After the deadline, the net answers alone."""
         self._searches_left -= 1
         result = yield query
+        self.is_cut_short |= result is None or result.is_cut_short
         if result is None:
             result = yield replace(query, sims=0, until=inf)
         assert result is not None, "a search without a deadline waits for its slot"

@@ -41,3 +41,6 @@ class WebTaskResult(Struct, frozen=True):
     move: Move | None = None
     sims: int = 0
     violation: str | None = None  # why the move is illegal
+    has_searched: bool = False
+    is_search_cut_short: bool = False
+    is_check_cut_short: bool = False  # a check of the turn that the search intends

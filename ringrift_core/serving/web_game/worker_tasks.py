@@ -56,7 +56,14 @@ def _choose_move(task: ChooseMove, evaluators: EvaluatorCache) -> _TaskSteps:
     rng = _create_rng(request)
     player = _build_player(LADDER[request.difficulty], task, state, evaluators)
     choice = yield from player.choose(position, accepted, caller, rng)
-    return WebTaskResult(tuple(choice.chances), encode_move(position, (choice.decision,), caller), choice.sims)
+    return WebTaskResult(
+        tuple(choice.chances),
+        encode_move(position, (choice.decision,), caller),
+        choice.sims,
+        has_searched=choice.sims > 0 or choice.is_search_cut_short,
+        is_search_cut_short=choice.is_search_cut_short,
+        is_check_cut_short=choice.is_check_cut_short,
+    )
 
 
 def _create_rng(request: WebMoveRequest) -> np.random.Generator:

@@ -90,7 +90,7 @@ def test_the_typescript_program_of_the_guide_plays_whole_games(server: ServeProc
     assert games_played("node", compiled / "bot.mjs", server.url) == GAMES
 
 
-def test_the_typescript_client_repeats_a_request_until_a_failed_worker_is_back(server: ServeProcess, compiled: Path):
+def test_a_request_of_the_typescript_client_waits_until_its_failed_worker_is_back(server: ServeProcess, compiled: Path):
     script = f"""
         const server = new (await import('./ringrift.js')).RingRift('{server.url}', {{ retryMs: 200_000 }});
         console.log(await server.move({{ game: 'hex8_2p', sims: -1 }}).catch((it) => `${{it.status}} ${{it.message}}`));
@@ -105,7 +105,7 @@ def test_the_typescript_client_repeats_a_request_until_a_failed_worker_is_back(s
         assert server.ask("/health")[0] == 503
         refusal, seat = client.communicate()[0].splitlines()
     assert (refusal.startswith("400 "), "sims: " in refusal, seat) == (True, True, "1")
-    assert 'route="/move",status="503"' in server.ask("/metrics")[1]
+    assert 'route="/move",status="503"' not in server.ask("/metrics")[1]
 
 
 def test_the_typescript_types_have_the_fields_of_the_server():

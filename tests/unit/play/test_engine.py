@@ -18,11 +18,11 @@ def loaded():
 
 @pytest.fixture
 def engine(monkeypatch, loaded):
-    def load_uniform(who, key, **_options):
+    def load_uniform(who, key):
         loaded.append(who)
         return load_evaluator("random", key)
 
-    monkeypatch.setattr(engine_module, "load_evaluator", load_uniform)
+    monkeypatch.setattr(engine_module, "load_move_evaluator", load_uniform)
     return PlayEngine(np.random.default_rng(1))
 
 

@@ -7,20 +7,23 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from managers.serving import move_workers
-from managers.serving.move_workers import ChampionCheckpoint, MoveWorkerPool
+from managers.serving.move_workers import RETRIES_MAX, ChampionCheckpoint, MoveWorkerPool
 from managers.state.ports import BusyError
 from ringrift_core.errors import StorageError
 from tests.support.system.threadless_loop import loop_time, settle, threadless
 from tests.unit.managers.serving.fake_worker import FakeWorkers
 
 ECHO = r"""
-import sys
+import os, sys
 read, write, nets = sys.stdin.buffer, sys.stdout.buffer, []
 write.write(b"0 200 0\n"), write.flush()
 for line in read:
     number, task, size = line.split()
     content = read.read(int(size))
     if content == b"crash":
+        sys.exit(1)
+    if content.startswith(b"/") and os.path.exists(content):  # crash once
+        os.remove(content)
         sys.exit(1)
     if content == b"freeze":
         read.read()
@@ -72,7 +75,18 @@ def test_a_worker_is_sent_each_champion_once_and_again_after_it_has_failed():
         assert told == [b"old", b"old", b"old new", b"old new"]
         with pytest.raises(StorageError, match="has stopped"):
             await workers.request("move", b"crash")
-        assert ((await workers.request("move", b"", NEW)).content, workers.failures) == (b"new", 1)
+        assert ((await workers.request("move", b"", NEW)).content, workers.failures) == (b"new", 1 + RETRIES_MAX)
+
+    with_worker(use)
+
+
+def test_a_request_survives_its_worker(tmp_path):
+    crash = tmp_path / "crash"
+    crash.touch()
+
+    async def use(workers: MoveWorkerPool) -> None:
+        response = await workers.request("move", bytes(crash), NEW)
+        assert (response.status, response.content, workers.failures) == (200, b"new", 1)
 
     with_worker(use)
 
@@ -83,6 +97,7 @@ def test_requests_beyond_the_limit_are_refused_and_a_worker_that_hangs_is_replac
     async def use(workers: MoveWorkerPool) -> None:
         with monkeypatch.context() as impatient:
             impatient.setattr(move_workers, "HANG_S", 0.1)
+            impatient.setattr(move_workers, "RETRY_S", 0.1)
             hung, refused = await asyncio.gather(
                 *(workers.request("move", b"hang") for _ in "ab"), return_exceptions=True
             )

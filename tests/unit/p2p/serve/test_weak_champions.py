@@ -16,7 +16,7 @@ from p2p.api.public.champion_provider import NodeChampionProvider
 from p2p.serve.champion_sources import FolderChampionSource, NodeChampionSource
 from ringrift_core.config.schema import Settings
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.players.names import NEWEST_EXPERT
+from ringrift_core.players.names import EXPERT
 from ringrift_core.serving.ratings_file import RATINGS_FILE
 from ringrift_core.serving.web_game.difficulty_ladder import LADDER
 from tests.support.builders.champion_ratings import bundled_result, rate_champion
@@ -86,10 +86,10 @@ def test_the_bundled_net_plays_until_a_champion_is_rated_as_not_weaker(tmp_path,
 
     expect("champion", UNMEASURED)
     cluster.rate(wins=8)
-    expect(NEWEST_EXPERT, WEAKER)
+    expect(EXPERT, WEAKER)
     for successor in (b"second", b"third"):
         cluster.promote(successor)
-        expect(NEWEST_EXPERT, WEAKER, UNMEASURED)
+        expect(EXPERT, WEAKER, UNMEASURED)
     cluster.rate(wins=46)  # within the error
     expect("champion")
     cluster.promote(b"fourth")
@@ -104,7 +104,7 @@ def test_a_node_that_lags_does_not_erase_a_rating(tmp_path, cluster):
     cluster.rate(wins=8)
     poll(server)
     cluster.champion = unrated
-    assert poll(server) == (NEWEST_EXPERT, {WEAKER})
+    assert poll(server) == (EXPERT, {WEAKER})
 
 
 def test_the_elo_from_an_earlier_release_is_on_the_old_scale(tmp_path, cluster):
@@ -118,7 +118,7 @@ def test_the_elo_from_an_earlier_release_is_on_the_old_scale(tmp_path, cluster):
 def test_fields_of_a_later_release_are_ignored(tmp_path, cluster):
     cluster.rate(wins=8)
     cluster.champion["vs_bundled"]["sims"] = 64
-    assert poll(Server(cluster, tmp_path / "cache")) == (NEWEST_EXPERT, {WEAKER})
+    assert poll(Server(cluster, tmp_path / "cache")) == (EXPERT, {WEAKER})
 
 
 def test_a_damaged_ratings_file_is_logged_once_and_rewritten(tmp_path, cluster, caplog):
@@ -128,4 +128,4 @@ def test_a_damaged_ratings_file_is_logged_once_and_rewritten(tmp_path, cluster, 
     assert poll(server) == poll(server) == ("champion", {UNMEASURED})
     assert caplog.text.count("is damaged") == 1
     cluster.installer.install_champions(cluster.builder.state, 0.0)
-    assert poll(server) == (NEWEST_EXPERT, {WEAKER})
+    assert poll(server) == (EXPERT, {WEAKER})

@@ -39,7 +39,9 @@ class WebGame(DirectClient):
         self.workers = FakeMoveWorkers()
         conditions = ConditionRegistry(float)
         self.metrics = ServeMetrics(self.workers, OneChampion(), list, conditions, DutyRegistry(conditions, float))
-        super().__init__(web_game.WebGameApi(self.workers, OneChampion(), self.metrics, float, search_s_max).handlers)
+        api = web_game.WebGameApi(self.workers, OneChampion(), self.metrics, float, search_s_max)
+        self.overload = api.overload
+        super().__init__(api.handlers)
 
 
 @pytest.mark.parametrize(
@@ -105,3 +107,23 @@ async def test_large_bodies_share_a_memory_limit_that_never_blocks_small_ones(mo
     await chunked
     await game.json(MOVE, BODY, content_length=GAME_BYTES_MAX + 1)
     assert len(enlarged) == 1
+
+
+@pytest.mark.parametrize(("limit_s", "severity"), [(None, "warning"), (1.0, "info")])
+@threadless
+async def test_searches_that_are_cut_short_are_counted_and_raise_a_steady_condition(limit_s, severity):
+    game = WebGame(limit_s)
+
+    async def move(count, **result):
+        game.workers.result = {"has_searched": True, **result}
+        for _ in range(count):
+            await game.json(MOVE, BODY)
+        return [condition.severity for condition in game.overload.conditions()]
+
+    assert await move(30) == []
+    assert await move(10, is_search_cut_short=True) == [severity]
+    assert await move(20) == [severity]
+    assert await move(41) == []
+    await move(1, is_check_cut_short=True)
+    for line in ("searches_total 102", 'short_total{part="search"} 10', 'short_total{part="turn_check"} 1'):
+        assert f"{line}.0".encode() in game.metrics.render()

@@ -125,7 +125,7 @@ def test_only_the_server_may_swap_and_only_once():
 
 
 def test_without_a_champion_only_the_top_difficulties_use_the_newest_expert():
-    assert [tier.choose_net(None).name for tier in LADDER.values()] == ["expert-v1"] * 8 + [NEWEST_EXPERT] * 2
+    assert [tier.choose_net(None).model_id for tier in LADDER.values()] == ["expert-v1"] * 8 + [NEWEST_EXPERT] * 2
 
 
 @pytest.mark.usefixtures("short_top_searches")
