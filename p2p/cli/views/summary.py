@@ -38,7 +38,7 @@ def render_answers(summary: ClusterSummary, *, is_brief: bool = False, has_comma
         is_problem = statement is summary.recommendation and summary.recommendation.action == "fix"
         has_detail = not is_brief or is_problem or statement is summary.progress
         detail = add_program_paths(statement.detail) if has_detail else ""
-        text = Text.assemble((statement.text, "bold red" if is_problem else "bold"), " ", detail)
+        text = Text.assemble((statement.text, "bold red" if is_problem else "bold"), f" {detail}".rstrip())
         if statement.command and has_commands:
             parts += [_render_titled(title, text.append(f" {statement.command_intro}")), _render_command(statement)]
         else:

@@ -110,3 +110,7 @@ def test_a_name_on_the_command_line_needs_no_quotes_of_yaml():
     assert parse_override("node.node_id=0123") == ("node.node_id", "0123")
     with pytest.raises(ConfigError, match=r"^command line:1: training\.steps is '1\.000'; use 1000"):
         parse_override("training.steps=1.000")
+
+
+def test_a_gpu_model_may_be_a_bare_number(said):
+    assert said("rental.machines", "[{provider: vast, gpu: 4090, max_dollars_per_hour: 1}]")[0].gpu == "4090"

@@ -37,3 +37,8 @@ def test_incidents_are_sentences_and_their_absence_is_stated(cli, node):
     assert f"types={kind}" in node.requests[0]
     assert cli("incidents").stdout == "No incidents have been recorded.\n"
     assert cli("incidents --json").stdout == ""
+
+
+def test_the_events_before_a_node_joined_are_no_incident(cli, node):
+    node.responses["GET /events"] = [page(EVENT | {"type": "EVENTS_MISSED"}), page()]
+    assert cli("incidents").stdout == "No incidents have been recorded.\n"

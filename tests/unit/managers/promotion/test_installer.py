@@ -175,6 +175,12 @@ def test_in_a_cluster_the_net_of_a_new_champion_is_awaited_and_missing_when_it_d
     assert "see MODEL_SYNC" in found[-1].message
 
 
+def test_a_joining_node_awaits_the_net_of_the_only_member(installer, world):
+    world.join("a")
+    world.force_promote("f" * 64)
+    assert [finding.reason for finding in installer.install_champions(world.state, START)] == ["Awaited"]
+
+
 def test_a_full_disk_is_a_finding_and_the_next_look_succeeds(installer, world, nets, monkeypatch):
     with monkeypatch.context() as disk:
         full_disk_at(disk, 0)
