@@ -1,25 +1,22 @@
 """`python -m tests.browser.pictures [URL]`: makes the pictures of the dashboard in docs/images.
 
-The overview shows a made-up night. The game comes from the node at URL.
+The experiment is made up. The overview and the game come from the node at URL.
 """
 
 import asyncio
 import base64
 import sys
-import time
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from p2p.cli.report.command import report
 from tests.browser.chromium import Page, chromium
 from tests.browser.fake_experiments import add_experiments
-from tests.browser.night_cluster import NightCluster
 from tests.browser.server import fake_server
-from tests.support.builders.nights import spent_budget
 
 IMAGES = Path(__file__).parents[2] / "docs" / "images"
 SIZE = (1280, 900)
-OVERVIEW_SIZE = (1280, 800)
+OVERVIEW_SIZE = (1280, 728)  # ends above the command that names the data folder
 QUALITY = 80
 BYTES_MAX = 150_000
 CHOICES = 4  # that the search looked at, at least
@@ -44,19 +41,19 @@ async def save(page: Page, name: str) -> None:
 
 
 async def main(url: str | None = None) -> None:
-    """Write the pictures with made-up data and, given a node, that of a game."""
+    """Write the picture with made-up data and, given a node, the others."""
     with TemporaryDirectory(ignore_cleanup_errors=True) as folder:
         async with fake_server(Path(folder)) as prepared, chromium(Path(folder) / "profile") as page:
             add_experiments(prepared.cluster)
             await page.look(*SIZE)
             await page.open(f"{prepared.url}#experiments/4")
             await save(page, "experiments")
-            prepared.cluster = NightCluster(spent_budget(time.time()))
-            await page.look(*OVERVIEW_SIZE)
-            await page.open(prepared.url)
-            await save(page, "dashboard")
             if url is None:
                 return
+
+            await page.look(*OVERVIEW_SIZE)
+            await page.open(f"{url}/dashboard")
+            await save(page, "dashboard")
 
             page_file = Path(folder) / "run.html"
             await asyncio.to_thread(report, page_file, url)
