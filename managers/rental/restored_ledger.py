@@ -31,6 +31,5 @@ def build_restored_ledger(ledger: Ledger | None, spending: SpendingHistory, clus
         "past_dollars": ledger.past_dollars + unrecorded_dollars,
         "charged_at": max(now, ledger.charged_at),
         "end_all_at": now,
-        "is_closed": True,  # so that `rent` with the same budget is not taken for a restart
     }
     return ledger.with_rentals(*ending).model_copy(update=changes)

@@ -279,8 +279,8 @@ class _GameStatusBuilder:
     def build_game_status(self, game: str) -> status_records.GameStatus:
         inputs = self._inputs
         eta = self._eta
-        state = eta.state
-        learner = eta.state.learner(game)
+        state = inputs.state
+        learner = state.learner(game)
         selfplay_metrics = [eta.job_progress_metrics(job) for job in state.jobs.active_for_game(game, "selfplay")]
         signals = self._signals.compute_signals(state, game, inputs.now)
         data_totals = learner.total_data_without_nodes(inputs.withdrawn)
@@ -289,15 +289,14 @@ class _GameStatusBuilder:
 
         # Unsaved games bring the next run closer, but it cannot start before they are counted.
         missing_games = signals.games_wanted - signals.new_games
-        if missing_games > 0:
-            missing_games = max(1, missing_games - unsaved_games)
+        missing_games = max(1, missing_games - unsaved_games) if missing_games > 0 else missing_games
 
         is_trained = game in inputs.settings.active_games
         is_paused = game in inputs.settings.paused_games
         milestones: tuple[status_records.PredictedMilestone, ...] = ()
         if inputs.running and not is_paused:
             milestones = predict_milestones(eta, game, missing_games, rate, held=not signals.should_train)
-        new_games = signals.new_games + unsaved_games
+        step = candidate_stage(eta, game, signals.new_games + unsaved_games, signals.games_wanted, self._progress)
         return status_records.GameStatus(
             game=game,
             phase="learning" if learner.has_learning_started else "bootstrap",
@@ -333,7 +332,7 @@ class _GameStatusBuilder:
             bundled_elo=EXPERT_ELOS.get(game) if learner.elo_scale == "ladder" else None,
             opponent_elos=list_known_opponents(game) if learner.elo_scale == "ladder" else {},
             resumed_at=inputs.resumed_at.get(game),
-            step=None if is_paused else candidate_stage(eta, game, new_games, signals.games_wanted, self._progress),
+            step=None if is_paused else step,
             tally=dict(learner.tally),
             untested_since=find_untested_time(learner) or None,
         )

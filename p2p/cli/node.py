@@ -59,6 +59,9 @@ SpotOption = Annotated[
     bool | None,
     typer.Option("--spot", help="The machine may be reclaimed at any time, so the node is the last choice as a voter."),
 ]
+AdvertiseOption = Annotated[
+    str | None, typer.Option(help="HOST:PORT at which other nodes reach this one (default: the listen address).")
+]
 
 
 @app.callback(invoke_without_command=True)
@@ -74,9 +77,7 @@ def ringrift_p2p(
     host: Annotated[
         str | None, typer.Option(help="Address to listen on (default: 127.0.0.1); any other needs an admin token.")
     ] = None,
-    advertise: Annotated[
-        str | None, typer.Option(help="HOST:PORT at which other nodes reach this one (default: the listen address).")
-    ] = None,
+    advertise: AdvertiseOption = None,
     bootstrap_expect: BootstrapExpectOption = None,
     spot: SpotOption = None,
     data_dir: Annotated[Path | None, typer.Option(help="Data folder (default: node.data_dir or this folder).")] = None,

@@ -56,13 +56,16 @@ def add_outage(body, path):
     return content
 
 
-async def overview_has_incidents_rollbacks_and_duties(page, prepared):
+async def incidents_rollbacks_and_duties_are_shown(page, prepared):
     prepared.cluster, prepared.changed = FakeCluster(state="empty"), add_outage
     await page.open(prepared.url)
     await shows(page, "Recent incidents")
     # The panels above are still loading and move the list, so a click at its coordinates could miss.
     await page.js("document.querySelector('.incidents summary').click()")
-    for text in ("gpu-1 is down. (2 more like this)", "Back to v1", "Training of hex8_2p\n2 hours ago", "overdue"):
+    for text in ("gpu-1 is down. (2 more like this)", "Back to v1"):
+        await shows(page, text)
+    await go(page, "machines")
+    for text in ("Training of hex8_2p\n2 hours ago", "overdue"):
         await shows(page, text)
     await go(page, "events")
     await shows(page, "gpu-2 is down.")
@@ -74,7 +77,7 @@ def test_views_for_operators():
         for check in (
             machines_have_roles_and_histories,
             a_saved_log_is_labelled,
-            overview_has_incidents_rollbacks_and_duties,
+            incidents_rollbacks_and_duties_are_shown,
         ):
             await check(page, prepared)
 

@@ -45,7 +45,7 @@ async def check_spent_budget(page, prepared):
 
     await page.js("document.querySelector('.summary-lead select').focus()")
     await page.press("ArrowDown")
-    await shows(page, "No game got measurably stronger.")  # within the last hour
+    await shows(page, "Not tested yet")  # within the last hour
     await page.click("document.querySelector('.game-cell')")
     await page.until("document.querySelector('.game h3')?.innerText === 'square8_2p'")
 

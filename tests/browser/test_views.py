@@ -3,7 +3,7 @@
 from pydantic import BaseModel
 
 from tests.browser.chromium import Page
-from tests.browser.fake_cluster import SEED, FakeCluster, digest
+from tests.browser.fake_cluster import FakeCluster, digest
 from tests.browser.server import FakeDashboardApi
 from tests.browser.test_dashboard import browse, go
 
@@ -39,7 +39,7 @@ async def jobs_have_a_bar_their_end_and_filters(page: Page) -> None:
 
 async def all_is_linked(page: Page) -> None:
     await go(page, "models")
-    await shows(page, f"seed {SEED}")
+    await shows(page, "Training job")
     await follow(page, "Training job", "jobs/training-hex8_2p-t3")
     await follow(page, "v6", f"models/{digest('hex8_2p', 6)}")
     await follow(page, "Gauntlet job", "jobs/gauntlet-hex8_2p-g3")

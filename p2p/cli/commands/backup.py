@@ -123,7 +123,8 @@ def _print_restored_spending(restored: "RestoreResult") -> None:
         lines.append(f"machines that are assumed to have run on after the backup: {len(restored.rented_machines)}")
     lines += [
         "a node with an API key will destroy the old cluster's machines, so rehearse a restore without one",
-        "renting is off: check your provider's bill for later spending, then run `ringrift rent` as before",
+        "renting is off: check your provider's bill for later spending, then run `ringrift rent` with your plan file "
+        "or with another --budget; the same amount as before counts as a restart, which allows no new money",
     ]
     typer.echo("\n".join(lines), err=True)
 

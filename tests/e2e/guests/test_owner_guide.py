@@ -99,7 +99,7 @@ def follow_guide(commands, cloud):
         for summary in (run_command(status), run_command(report)):
             assert "of $50.00 spent" in summary
             assert "Next step" in summary
-            assert summary.count("no measured gain") == len(CONFIG_KEYS)
+            assert summary.count("not tested yet") == len(CONFIG_KEYS)
         assert Path("night.html").exists()
 
         run_command(add_budget)

@@ -59,8 +59,8 @@ def test_a_new_cluster_goes_on_with_what_the_old_one_had(old: Path, tmp_path: Pa
 
     done = run_cli("restore", backup, "--data-dir", new)
     assert done.returncode == 0, done.stderr
-    assert f"ringrift-p2p --data-dir {new}" in done.stdout
-    assert f"ringrift-p2p --data-dir {new} --game square8_2p" in done.stdout
+    assert f"ringrift run-node --data-dir {new}" in done.stdout
+    assert f"ringrift run-node --data-dir {new} --game square8_2p" in done.stdout
     assert run_cli("restore", backup, "--data-dir", new).returncode != 0, "a node's folder is never overwritten"
 
     old_state = json.loads((backup / "state.json").read_text())

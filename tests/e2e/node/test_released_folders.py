@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 
 from managers.state.cluster_state import ClusterState
-from p2p.cli.report.command import report
 from p2p.membership.repair.quorum_recovery import lock_and_plan_recovery
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.registry.model_files import file_sha256
@@ -105,7 +104,7 @@ def test_the_tutorial_leads_to_a_served_champion(resumed: tuple[Path, dict[str, 
 @pytest.mark.parametrize("name", ["cluster", "cluster/node-2"])
 def test_a_stopped_cluster_has_a_report(folders: Path, name: str):
     before, file = state_of(folders / "cluster" / "node-2"), folders / "run.html"
-    report(file, data_dir=folders / name)
+    subprocess.run([BIN / "ringrift", "report", file, "--data-dir", folders / name], check=True)
     answers = json.loads(file.read_text().split('id="record">')[1].split("</script>")[0])["answers"]
     assert answers["status"]["champions"][GAME]["sha256"] == CHAMPION
     assert answers["status"]["node_id"] == ("node-1" if name == "cluster" else "node-2")

@@ -56,7 +56,7 @@ tests:
             exp_annotations:
               summary: three was rolled back 3 times in 24 hours
               description: "Automatic rollbacks have stopped: look at the training data and the gauntlets of the last nets."
-              action: Run `ringrift-p2p models` to compare them. The next promotion allows automatic rollbacks again.
+              action: Run `ringrift models` to compare them. The next promotion allows automatic rollbacks again.
       - {eval_time: 1440m, alertname: MultipleRollbacksDetected, exp_alerts: *critical}
       - {eval_time: 1600m, alertname: MultipleRollbacksDetected, exp_alerts: []}
       - {eval_time: 2500m, alertname: MultipleRollbacksDetected, exp_alerts: []}

@@ -111,7 +111,7 @@ def test_hundreds_of_ignored_names_make_one_warning_without_values():
     ignored = warning.partition("ignored: ")[2].partition(";")[0].split(", ")
     assert {*names, "p2p", "execution_backend", "tournament.shadow_games", "training.h100"} <= set(ignored)
     assert "hunter2" not in warning
-    assert "`ringrift-p2p config convert loop.yaml`" in warning
+    assert "`ringrift config convert loop.yaml`" in warning
     assert read_cluster_file(path)[1][0] == warning
 
 

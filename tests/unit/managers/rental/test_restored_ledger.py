@@ -22,7 +22,3 @@ def test_without_a_ledger_the_largest_recorded_spending_continues():
     spending = SpendingHistory(ledgers={"aaaaaaaa": 1, "bbbbbbbb": 6})
     restored = build_restored_ledger(None, spending, "f" * 32, NOW)
     assert (restored.cluster, restored.spent_dollars) == ("bbbbbbbb", 6)
-
-
-def test_the_same_budget_after_a_restore_is_not_taken_for_a_restart():
-    assert build_restored_ledger(build_ledger(build_rental()), SpendingHistory(), "f" * 32, NOW).is_closed

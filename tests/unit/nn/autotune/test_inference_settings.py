@@ -54,11 +54,11 @@ def test_the_measurement_finds_a_choice_that_runs(tuning_folder, monkeypatch):
     assert choice.positions_per_s > 0
 
 
-@pytest.mark.parametrize(("features", "precision"), [({"+avx2"}, "int8"), ({"+neon"}, "fp32")])
-def test_a_disturbed_measurement_does_not_replace_fast_int8_by_fp32(monkeypatch, features, precision):
+@pytest.mark.parametrize(("is_fast", "precision"), [(True, "int8"), (False, "fp32")])
+def test_a_disturbed_measurement_does_not_replace_fast_int8_by_fp32(monkeypatch, is_fast, precision):
     speeds = {"int8": 100.0, "fp32": 150.0, "bf16": 10.0}
     monkeypatch.setattr(inference_settings, "measure_throughput", lambda once, *_: speeds[once.func.__self__.precision])
-    monkeypatch.setattr(inference_settings, "FEATURES", features)
+    monkeypatch.setattr(inference_settings, "HAS_FAST_INT8", is_fast)
     assert benchmark_inference(random_net("hex8_2p"), CPU).precision == precision
 
 
