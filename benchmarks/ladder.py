@@ -2,8 +2,8 @@
 
     python -m benchmarks.ladder [GAME ...]
 
-The results of the matches are kept in docs/learning/ladder.jsonl, and only missing ones are played. One fit of first
-places gives each player's distance from the reference. Lines that the table has already never change.
+The results of the matches are kept in benchmarks/results/ladder.jsonl, and only missing ones are played. One fit of
+first places gives each player's distance from the reference. Lines that the table has already never change.
 """
 
 import argparse
@@ -31,7 +31,7 @@ from ringrift_core.players.factory import load_agent
 from ringrift_core.players.ladder import LADDER_SEARCH, RATED_PLAYERS, REFERENCE, TABLE_FILE
 from ringrift_core.players.names import EXPERT_V3, NET_SIMS, NOISY_EXPERTS
 
-RESULTS_FILE = Path(__file__).parents[1] / "docs" / "learning" / "ladder.jsonl"
+RESULTS_FILE = Path(__file__).parent / "results" / "ladder.jsonl"
 SMALL_BOARDS = ("square8", "hex8")
 NO_NET = "random:64"
 LATER_EXPERT = f"{EXPERT_V3}:{NET_SIMS}"

@@ -1,4 +1,5 @@
 """Rented machines: how many there should be, each one's life cycle, and what they cost.
 
-Everything here is pure: the service in p2p/rental calls the providers. Open first: provider.py, ledger_updates.py.
+Apart from the files of the ledger and of past spending, everything here is pure: the service in p2p/rental calls the
+providers. Open first: provider.py, ledger_updates.py.
 """

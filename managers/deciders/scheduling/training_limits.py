@@ -16,7 +16,7 @@ from ringrift_core.config.settings_sections import MACHINES_MAX
 
 # One GPU in this many may train, which is enough to draw each sample twice if selfplay uses 32 simulations.
 GPUS_PER_SHARE = 5
-# One trainer and the most players that were measured to speed it up (docs/measurements.md#surplus-selfplay).
+# One trainer and the most players that were measured to speed it up (docs/design/recipe.md#evidence).
 # The measurement used CPUs; the same ratio is assumed for GPUs.
 GPUS_PER_TRAINER = 16
 GUEST_GPUS_MAX = 8  # at most this many GPUs of a guest count, whatever it claims
