@@ -83,8 +83,7 @@ def compute_move(
     result = yield from search(spec.sims)
     chosen = _choose_decision(result, spec)
     alternatives = [decision for decision in _top_decisions(result, CONSIDERED[task]) if decision != chosen]
-    # Reconstructing the end of a proven line takes a sixth of a short search, so a move does it only for its choice.
-    other_plies = [_build_considered_ply(start, result, ply, extends=task == "analysis") for ply in alternatives]
+    other_plies = [_build_considered_ply(start, result, decision) for decision in alternatives]
 
     game.decide_legal(chosen)
     game.advance()
@@ -153,14 +152,12 @@ def _top_decisions(result: SearchResult, count: int) -> list[int]:
 
 
 def _build_considered_ply(
-    start: Game, result: SearchResult, decision: int, played_game: Game | None = None, *, extends: bool = True
+    start: Game, result: SearchResult, decision: int, played_game: Game | None = None
 ) -> schemas.ConsideredPly:
     """Describe a root decision as a ply with its expected line. For the chosen ply, pass the game after it."""
     branch = result.branches.get(decision)
     game = copy_without_history(start)
-    line = [decision] if branch is None else branch.line
-    if branch is not None and extends:
-        line = extend_winning_line(GameBatch.of(start, 1), branch)
+    line = [decision] if branch is None else extend_winning_line(GameBatch.of(start, 1), branch)
     for action_id in line:
         game.advance()
         game.decide_legal(action_id)
