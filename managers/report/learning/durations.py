@@ -102,7 +102,7 @@ class FallbackDurationModel:
         return median(ratios) if ratios else None
 
     def selfplay_time(self, game: str, count: int, now: float) -> TimeEstimate:
-        """Estimate how long it takes to play `count` games. It is unknown if the game gets no cores."""
+        """Estimate how long it takes to play `count` games. Return UNKNOWN for a game without cores."""
         if self.state.learner(game).current is not None:
             return self.time_to_play_samples(game, count * count_samples(self.state, game).samples_per_game, now)
         core_s = count * scale_cost_to_board_size(game, HEURISTIC_GAME) * (self.slowness or 1.0)

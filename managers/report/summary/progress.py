@@ -77,7 +77,7 @@ def _predict_next_result(
 
 
 def _describe_latest_test(inputs: SummaryInputs) -> str:
-    """Say when the latest gauntlet ended, which explains why the forecast has begun anew."""
+    """Say when the latest gauntlet ended, which explains why the forecast is for a later result."""
     gauntlets = (
         job for game in inputs.status.games for job in inputs.state.jobs.finished_for_game(game.game, "gauntlet")
     )

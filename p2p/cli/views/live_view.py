@@ -12,7 +12,7 @@ from rich.console import Console, ConsoleOptions, Group, RenderableType, RenderR
 from managers.report.status_records import NodeStatus
 from managers.report.summary.records import ClusterSummary
 from p2p.cli.views.status import render_advice, render_header, render_jobs, render_recent
-from p2p.cli.views.summary import render_answers, render_games
+from p2p.cli.views.summary import render_games, render_statements
 from p2p.transport.client.node_client import parse_response
 from p2p.transport.client.unix_socket import SocketClient
 from ringrift_core.errors import RingriftError
@@ -53,11 +53,11 @@ def render_live_view(
     if summary is None:
         return FittedView([Group(header, *problems)], extras)
     games = render_games(summary, is_brief=True)
-    brief_answers = render_answers(summary, is_brief=True, has_commands=False)
+    brief_statements = render_statements(summary, is_brief=True, has_commands=False)
     versions = [
-        Group(header, render_answers(summary, has_commands=False), "", games, ""),
-        Group(header, brief_answers, games),
-        Group(brief_answers, games),
+        Group(header, render_statements(summary, has_commands=False), "", games, ""),
+        Group(header, brief_statements, games),
+        Group(brief_statements, games),
     ]
     return FittedView(versions, [*problems, *extras])
 

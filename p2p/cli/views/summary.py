@@ -1,4 +1,4 @@
-"""Renders the summary of a period for a terminal: the answers, then a row for each game."""
+"""Renders the summary of a period for a terminal: its statements, then a row for each game."""
 
 from rich.console import Group, RenderableType
 from rich.table import Table as Grid
@@ -19,7 +19,7 @@ def render_summary(summary: ClusterSummary) -> RenderableType:
     """Render a whole summary. Print it with `crop=False`, because its commands are not wrapped."""
     games = summary.games
     if len(games) == 1 and games[0].step_text in {"", "untested net"} and summary.progress is not None:
-        return render_answers(summary)  # for the only game of a stopped node, they leave nothing to add
+        return render_statements(summary)  # for the only game of a stopped node, they leave nothing to add
 
     has_figures = any(game.verdict is not None and game.verdict.short_figures for game in games)
     notes = {
@@ -28,11 +28,11 @@ def render_summary(summary: ClusterSummary) -> RenderableType:
         COST_NOTE: any(game.dollars is not None for game in games),
     }
     shown_notes = [Text(note, "dim") for note, applies in notes.items() if applies]
-    return Group(render_answers(summary), "", render_games(summary), *shown_notes)
+    return Group(render_statements(summary), "", render_games(summary), *shown_notes)
 
 
-def render_answers(summary: ClusterSummary, *, is_brief: bool = False, has_commands: bool = True) -> RenderableType:
-    """Render the answers. Brief ones have only the details that are a forecast or a remedy."""
+def render_statements(summary: ClusterSummary, *, is_brief: bool = False, has_commands: bool = True) -> RenderableType:
+    """Render the statements. Brief ones have only the details that are a forecast or a remedy."""
     parts = [_render_titled("Period", Text(summary.period_text))] if summary.since and not is_brief else []
     for title, statement in list_statements(summary).items():
         is_problem = statement is summary.recommendation and summary.recommendation.action == "fix"

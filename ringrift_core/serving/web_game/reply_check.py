@@ -1,7 +1,7 @@
 """ReplyCheck: finds the decisions after which a turn can end without giving the next player a win in one turn.
 
-The search checks replies too, but with an effort that follows its simulations. It is skipped when the deadline stops
-the search, and on the large boards it rarely gets past the first few placements.
+The search checks replies too, but with an effort that follows its simulations. A deadline skips that
+check, and on the large boards it rarely gets past the first few placements.
 """
 
 from collections.abc import Callable, Iterable, Sequence
