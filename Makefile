@@ -16,7 +16,7 @@ ifeq ($(MOVED)$(filter clean,$(MAKECMDGOALS)),yes)
 $(error this folder was renamed or moved; remove $(VENV) and run make again)
 endif
 
-.PHONY: demo test test-slow test-fast test-costs test-mutants check kernels tools javascript-tools system-packages soak-packages bench learn speedup soak soak-short settings-soak experiment-soak backup-soak quiet-soak sync-soak upgrade gpu-sim hosts containers ddp night night-sim rent-soak environments fmt clean
+.PHONY: demo test test-slow test-fast test-costs test-mutants check kernels tools javascript-tools system-packages soak-packages bench learn speedup soak soak-short settings-soak experiment-soak backup-soak quiet-soak sync-soak upgrade gpu-sim hosts containers ddp night night-sim rent-soak laptop-soak environments fmt clean
 
 demo: $(VENV)/run.stamp  ## three nodes on this machine until each has a champion, in a terminal until Ctrl-C; continues where it was stopped
 	$(BIN)/ringrift-p2p up --nodes 3 --profile demo --until-champion --stay --minutes 60 --data-dir $(OUT)/demo
@@ -63,6 +63,7 @@ tools: javascript-tools $(if $(filter true,$(CI)),system-packages)  ## programs 
 	@sh tests/get_axe.sh $(BIN)
 	@sh tests/get_web_servers.sh $(VENV)/web
 	@sh tests/get_container_tools.sh $(VENV)/containers
+	@sh tests/get_sshd.sh $(VENV)/sshd
 
 javascript-tools: $(BIN)/python
 	@sh tests/get_typescript.sh $(BIN)
@@ -99,7 +100,6 @@ speedup: $(VENV)/run.stamp kernels  ## how much sooner 4 and 16 cores reach the 
 	$(BIN)/python -m benchmarks.speedup report $(GROUPS) --out $(OUT)/speedup/hex8_2p-speedup
 
 soak-short: $(VENV)/dev.stamp kernels tools $(if $(filter true,$(CI)),soak-packages)  ## every soak program in its short mode, or those in SOAKS; some need root
-	@sh tests/get_sshd.sh $(VENV)/sshd
 	$(BIN)/python -m pytest -vv $(or $(SOAKS:%='tests/soak/short_runs.py::test_soak[%]'),tests/soak/short_runs.py)
 
 soak: $(VENV)/dev.stamp  ## property tests with far more games, hostile bytes, a node and its clients, the loop killed 50 times, nodes of a cluster that learns 100 times, all voters 20 times, nodes that hang, vanish, are slow or full
@@ -208,6 +208,10 @@ night: $(VENV)/dev.stamp kernels soak-packages  ## as root: an owner rents three
 rent-soak: $(VENV)/dev.stamp kernels  ## `rent --budget` with real nodes: three faults end it cheaply, and gains add machines; CASES='NAME ...' selects
 	rm -rf $(OUT)/rent-soak
 	$(BIN)/python -m tests.soak.rented_budget $(OUT)/rent-soak $(if $(CASES),--cases $(CASES))
+
+laptop-soak: $(VENV)/dev.stamp kernels tools soak-packages  ## as root: `rent --budget` behind NAT, through SSH tunnels that are cut and come back
+	rm -rf $(OUT)/laptop-soak
+	$(BIN)/python -m tests.soak.rented_from_laptop $(OUT)/laptop-soak
 
 night-sim: $(VENV)/dev.stamp  ## simulated nights on 10, 100 and 1,000 rented GPUs
 	$(BIN)/python -m tests.sim.night --all

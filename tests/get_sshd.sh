@@ -1,9 +1,9 @@
 #!/bin/sh
-# Unpacks sshd of Debian or Ubuntu into the folder $1, for the rollout to machines of tests/soak/rollout.py. Installs and
+# Unpacks sshd of Debian or Ubuntu into the folder $1, for the tests of tunnels and of the rollout over SSH. Installs and
 # starts nothing on this machine.
 [ ! -x "$1/sshd" ] || exit 0
 mkdir -p "$1" && to=$(cd "$1" && pwd) || exit 0
-without="no sshd, so the rollout over SSH cannot be tried"
+without="no sshd, so tunnels and the rollout over SSH cannot be tried"
 command -v apt-get >/dev/null 2>&1 || { echo "$without (apt-get is missing)"; exit 0; }
 folder=$(mktemp -d) || exit 0
 trap 'rm -rf "$folder"' EXIT

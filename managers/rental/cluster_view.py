@@ -47,6 +47,7 @@ class ClusterView:
     work: str = ""  # what more machines would do; "": nothing
     elo: float = 0.0  # the sum of all champions' Elo above the heuristic
     join_problem: str = ""  # why a new machine could not join; "": nothing is known to prevent it
+    uses_tunnels: bool = False  # new machines cannot call the cluster, so the renter has to call them
     useful_machines: int | None = None  # rented machines that the cluster can use; None: any number
     limit_reason: str = ""  # why it cannot use more
     count_delay_s: float = 0.0  # how far the game counts may lag behind in a large cluster

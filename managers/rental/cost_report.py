@@ -53,6 +53,13 @@ class MachineTypeCosts(StateRecord):
     elo_per_dollar: Elo | None  # their share of what the champions have gained, by games
 
 
+class JoinRoute(StateRecord):
+    """How new machines reach the cluster."""
+
+    addresses: tuple[Text, ...] = ()  # the voters' addresses that they can call
+    uses_tunnels: bool = False  # the renting node calls them over SSH, and offers itself there
+
+
 class CostReport(StateRecord):
     """What the cluster rents."""
 
@@ -87,6 +94,7 @@ class CostReport(StateRecord):
     name_prefix: Name | None = None  # how the names of this cluster's machines begin; null: not known
     other_machines: tuple[Text, ...] = ()  # what other RingRift clusters have rented with the same accounts
     is_listing_failing: bool = False  # the machines of some provider cannot be listed, as with a revoked key
+    join_route: JoinRoute | None = None  # null: not known
 
 
 class BudgetChangeRequest(StateRecord):

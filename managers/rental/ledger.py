@@ -44,6 +44,14 @@ class RentalPhase(StrEnum):
 STAYING = frozenset({RentalPhase.PLANNED, RentalPhase.REQUESTED, RentalPhase.STARTING, RentalPhase.JOINED})
 
 
+class Tunnel(StateRecord):
+    """The SSH connection through which a machine reaches a node that it cannot call."""
+
+    node: Name  # the node that opens it; only that one has the keys
+    address: Text = ""  # HOST:PORT of the machine's SSH server, from the latest listing that had it
+    error: Text = "the provider has listed no port for it"  # why it is down; "" while it is open
+
+
 class Rental(StateRecord):
     """One machine."""
 
@@ -81,6 +89,7 @@ class Rental(StateRecord):
     deadline: Time | None = None  # it has shut itself down by then, unless this is postponed; None: not known yet
     estimated_dollars: Dollars = 0.0  # the part of `dollars` for time in which it may already have been gone
     status_message: Text = ""  # the provider's message in the latest listing
+    tunnel: Tunnel | None = None  # None if the machine calls the cluster itself
 
     @property
     def node_name(self) -> str:
@@ -172,6 +181,7 @@ class FailureReport(StateRecord):
     last_step: Text  # of its start, such as "fetched the package"; "": its output shows none
     output: tuple[Text, ...]  # its last lines
     output_error: Text = ""  # why the output could not be read
+    tunnel_error: Text = ""  # why its tunnel was down
 
 
 class RentalEndCause(StrEnum):
@@ -303,6 +313,11 @@ class Ledger(StateRecord):
         return sum(rental.traffic.dollars_per_hour for rental in self.rentals.values())
 
     @property
+    def tunnels(self) -> dict[str, Tunnel]:
+        """The tunnels of all machines that have one, by machine."""
+        return {name: rental.tunnel for name, rental in self.rentals.items() if rental.tunnel is not None}
+
+    @property
     def name_prefix(self) -> str:
         """How the names of this cluster's machines begin."""
         return f"{MACHINE_PREFIX}{self.cluster}-"
@@ -373,6 +388,10 @@ class Ledger(StateRecord):
     def with_rentals(self, *rentals: Rental) -> "Ledger":
         """Return a copy with these rentals added or replaced."""
         return self.model_copy(update={"rentals": {**self.rentals, **{rental.name: rental for rental in rentals}}})
+
+    def with_tunnel(self, machine: str, tunnel: Tunnel) -> "Ledger":
+        """Return a copy with a machine's tunnel added or replaced."""
+        return self.with_rentals(self.rentals[machine].model_copy(update={"tunnel": tunnel}))
 
     def with_proof(self, provider: str, proof: ProviderProof) -> "Ledger":
         """Return a copy with a provider's proof added or replaced."""

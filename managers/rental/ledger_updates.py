@@ -10,12 +10,12 @@ it, is adopted. So every machine of the cluster is in the ledger, counts against
 Machines with other names are not touched.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
-from managers.rental.ledger import HOUR_S, MACHINE_PREFIX, AccountStatus, BadHost, Ledger, Rental, RentalPhase
+from managers.rental.ledger import HOUR_S, MACHINE_PREFIX, AccountStatus, BadHost, Ledger, Rental, RentalPhase, Tunnel
 from managers.rental.plan_edits import apply_plan_at_start
-from managers.rental.provider import ListedMachine, MachineOffer, MachineStatus
+from managers.rental.provider import SSH_PORT, ListedMachine, MachineOffer, MachineStatus
 from managers.rental.traffic_costs import FREE, TrafficCostMeter
 from managers.state.printable_line import one_line
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan
@@ -121,6 +121,9 @@ def reconcile_with_listing(
     for machine in own_machines:
         rental = by_id.get(machine.machine_id) or by_name.pop(machine.name, None)
         rental = rental or _adopt_unknown_machine(rentals, machine, requested_at)
+        if ssh_address := machine.addresses.get(SSH_PORT):
+            tunnel = rental.tunnel or Tunnel(node=ledger.node)
+            rental = rental.model_copy(update={"tunnel": tunnel.model_copy(update={"address": one_line(ssh_address)})})
         rentals[rental.name] = _mark_listed(rental, machine, requested_at)
     ledger = ledger.model_copy(update={"rentals": rentals})
 
@@ -155,6 +158,14 @@ def record_listing_error(ledger: Ledger, provider: str, reason: str) -> Ledger:
     """Record that a provider's list could not be read. No machine changes, since this says nothing about them."""
     account = ledger.account_status(provider).model_copy(update={"trouble": reason})
     return ledger.model_copy(update={"accounts": {**ledger.accounts, provider: account}})
+
+
+def record_tunnel_errors(ledger: Ledger, errors: Mapping[str, str]) -> Ledger:
+    """Record why tunnels are down, by machine; "" for one that is open."""
+    for machine, tunnel in ledger.tunnels.items():
+        if errors.get(machine, tunnel.error) != tunnel.error:
+            ledger = ledger.with_tunnel(machine, tunnel.model_copy(update={"error": errors[machine]}))
+    return ledger
 
 
 def accrue_running_costs(ledger: Ledger, now: float, *, has_renter: bool = True) -> Ledger:

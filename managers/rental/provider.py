@@ -19,6 +19,8 @@ MEMORY_GB_MIN = 2
 CORES_PER_GPU = 4  # the search runs on the CPU, so with fewer cores the GPU mostly waits
 LINK_MBIT_MIN = 100.0  # each way: PyTorch is installed in about five minutes, and a net is passed on in seconds
 RELIABILITY_MIN = 0.9  # the provider's score of a host, from 0 to 1; the cheapest hosts fail most often
+SSH_PORT = 8722  # the inner port at which a machine accepts a tunnel; a provider's own SSH server may have port 22
+TUNNEL_PORTS_MIN = 3  # mapped ports: those two, and the node's
 
 
 class MachineStatus(StrEnum):
@@ -41,6 +43,7 @@ class OfferSearchCriteria:
     spot: bool = False
     dollars_per_hour_max: float = 1.0  # for each machine
     cores_min: int = 0  # for each machine
+    mapped_ports_min: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +57,7 @@ class OfferHardware:
     download_mbit: float | None = None  # per second
     upload_mbit: float | None = None
     reliability: float | None = None
+    mapped_ports: int | None = None  # how many inner ports can be reached from the internet
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,6 +173,14 @@ class BulkDestroyer(Protocol):
         """Like `Provider.destroy`; after a ProviderError any of the machines may still exist."""
 
 
+@runtime_checkable
+class AddressCache(Protocol):
+    """A provider whose listings repeat the addresses that it has read earlier."""
+
+    def expire_addresses(self, machine_id: str) -> None:
+        """Have a machine's addresses read again with one of the next listings."""
+
+
 def required_host_ram_gb(gpus: int) -> int:
     """The host memory for a machine with this many GPUs."""
     return max(MEMORY_GB_MIN, MEMORY_GB_PER_GPU * gpus)
@@ -186,5 +198,6 @@ def meets_requirements(offer: MachineOffer, search: OfferSearchCriteria) -> bool
         (hardware.download_mbit, LINK_MBIT_MIN),
         (hardware.upload_mbit, LINK_MBIT_MIN),
         (hardware.reliability, RELIABILITY_MIN),
+        (hardware.mapped_ports, search.mapped_ports_min),
     )
     return all(value is None or value >= minimum for value, minimum in minimums)

@@ -13,6 +13,8 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from p2p.auth.private_files import create_private_file, make_private_folder, read_private_file, remove_group_access
@@ -39,6 +41,11 @@ class NodeKey:
     def sign(self, content: bytes) -> bytes:
         """Return the 64-byte signature of `content`."""
         return self._private.sign(content)
+
+    def derive_key(self, purpose: str) -> Ed25519PrivateKey:
+        """Return the key for a purpose (HKDF, RFC 5869). It reveals neither this key nor that of another purpose."""
+        kdf = HKDF(SHA256(), KEY_BYTES, salt=None, info=purpose.encode())
+        return Ed25519PrivateKey.from_private_bytes(kdf.derive(self._private.private_bytes_raw()))
 
     def export_cert_and_private_key(self, common_name: str) -> bytes:
         """Return a self-signed certificate and the private key, as PEM. Keep the result as secret as the key file."""

@@ -28,10 +28,12 @@ from p2p.membership.join.bootstrap import CONTACTS_MAX, NodeContact
 from p2p.membership.join.client import KeyProofClient
 from p2p.membership.liveness.gossip_service import GossipService
 from p2p.node.data_folder import NodeStartupContext, log_compaction_settings
+from p2p.rental.launch_spec import read_tunnel_addresses
 from p2p.transport.client.signed_calls import CallerIdentity, SignedClient
 from p2p.transport.relay_client import RelayClient
 from p2p.transport.tls.certificate_reloading import RelayAwareClientContext
 from p2p.transport.tls.key_pins import KeyPin
+from ringrift_core.config.environment import copy_environment
 
 FAILURES = 3  # failed calls in a row after which a node is not called for BREAKER_RESET_S
 BREAKER_RESET_S = 20.0  # short, because a node that comes back is needed at once
@@ -67,6 +69,7 @@ class ClusterLink:
         self.cluster_id = cluster_id
         self._learned_addresses: dict[str, tuple[str, ...]] = {}  # addresses that other nodes have sent, by node
         self.learn_addresses(contacts)
+        self._tunnel_addresses = read_tunnel_addresses(copy_environment())
         self._gossip: GossipService | None = None
         self._listeners: list[Callable[[], None]] = []
         self.journal = EventJournal()
@@ -166,6 +169,8 @@ class ClusterLink:
 
     def addresses_of(self, node: str) -> tuple[str, ...]:
         """Return the addresses of a node, best first: newly found, gossiped, in its record, and sent by others."""
+        if node in self._tunnel_addresses:  # its own addresses are private, and here they belong to somebody else
+            return (self._tunnel_addresses[node],)
         addresses = []
         if (new_address := self.finder.new_addresses.get(node)) is not None:
             addresses.append(new_address)

@@ -75,6 +75,7 @@ from p2p.node.voter_reconciler import VoterReconciler
 from p2p.rental.orphan_shutdown import orphan_watchdog_services
 from p2p.rental.providers.api_keys import read_api_keys
 from p2p.rental.service import RentalService
+from p2p.rental.tunnels import SshTunnels
 from p2p.transport.tls.key_pins import KeyPin
 from p2p.transport.tls.pin_file import load_pins, save_pins
 from ringrift_core.config.environment import copy_environment
@@ -263,7 +264,8 @@ class Node:
 
         # rented machines and backups
         provider_keys = read_api_keys(copy_environment()) if duty == EVERYTHING else {}
-        self.renting = RentalService(local, self.member_admin, provider_keys, calls, exchange.withdrawn)
+        tunnels = SshTunnels(name, basics.key, lambda: link.relays.serve)
+        self.renting = RentalService(local, self.member_admin, provider_keys, calls, tunnels, exchange.withdrawn)
         self._backups = _build_backups(local, settings, run.clock)
         self._register_listeners()
 
@@ -290,6 +292,7 @@ class Node:
         for backup in self._backups:
             local.conditions.add_source(partial(backup.missing_drive_conditions, local.name))
 
+        self.addresses.list_tunnels = lambda: self.renting.ledger.tunnels
         pipeline.start_hooks.append(self.settings_sync.push_local_settings)
         link.add_voter_status_listener(pipeline.wake_controllers)  # the winner of an election claims leadership
         consensus.on_applied(lambda before, after, _result: self._observe_state_time(before, after))

@@ -1,23 +1,27 @@
 """What renting needs from a running cluster: guest invitations, draining, and addresses that machines can reach.
 
 Rented machines join as guests, each with its own token: they compute, and never vote. Their owners can read
-everything on them, so the cluster token never goes there.
+everything on them, so the cluster token never goes there. If they cannot call the cluster, or cannot download RingRift,
+they reach this node through a tunnel (tunnels.py).
 """
 
 from collections.abc import Callable, Collection
 from contextlib import suppress
+from dataclasses import replace
 from ipaddress import ip_address
 from typing import Literal
 from urllib.parse import urlsplit
 
 from managers.local_node import LocalNode
 from managers.rental.cluster_view import ClusterView
+from managers.rental.cost_report import JoinRoute
 from managers.rental.view_builder import RenterObservations, build_cluster_view
 from managers.state.commands import CommandPayload, Drain, RequestFinalTests, SetRentalPauses
 from managers.state.records.members import RENTER
 from p2p.membership.join.bootstrap import NodeContact, list_voter_contacts
 from p2p.membership.join.guest_tokens import create_join_token
 from p2p.membership.member_admin import MemberAdmin
+from p2p.rental.launch_spec import TUNNEL_ADDRESS
 from p2p.rental.source_package import SourcePackage
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.errors import RingriftError
@@ -25,7 +29,7 @@ from ringrift_core.errors import RingriftError
 LOCAL_ENDINGS = (".local", ".lan", ".localdomain", ".home", ".home.arpa", ".internal", ".corp", ".ts.net")
 ORDER_S = 180.0  # 120 s for an order (providers/api_client.py), and 60 s by which the clocks of two nodes may differ
 CONTACTS_MAX = 3  # most addresses in a join token
-ADVERTISE = "start a node with --host 0.0.0.0 and with --advertise set to its public address"
+ADVERTISE = "rent on a voter that has a port (`ringrift voters`), or give one a public address with --advertise"
 NO_SOURCE = "rented machines could not download RingRift from this node: {why}; set rental.source"
 
 
@@ -54,14 +58,15 @@ class LiveClusterAdapter:
 
     def view(self) -> ClusterView:
         """The nodes of rented machines, and whether there is work for more."""
-        return build_cluster_view(self._node.state, self._node.settings, self._observe(), self.find_join_problem())
+        view = build_cluster_view(self._node.state, self._node.settings, self._observe(), self.find_join_problem())
+        return replace(view, uses_tunnels=self.join_route.uses_tunnels)
 
     async def create_join_token(self, for_s: float) -> tuple[str, str]:
         """Invite a new node for `for_s` seconds, and return its name and its join token."""
         if problem := self.find_join_problem():
             raise RingriftError(problem)
         tls = self._node.settings.node.tls_cert is not None
-        contacts = self._reachable_contacts()
+        contacts = self._list_contacts()
         until = self._node.clock() + for_s
         record, token = create_join_token(self._node.state, contacts, until, rented=True, tls=tls)
         await self._write_command(record)
@@ -89,28 +94,45 @@ class LiveClusterAdapter:
             await self._admin.remove(node)
 
     @property
+    def join_route(self) -> JoinRoute:
+        """How new machines reach the cluster."""
+        voter_addresses = [contact.address for contact in list_voter_contacts(self._node.state)]
+        return choose_join_route(self._own_addresses, voter_addresses, self._apis, self._node.settings.rental.source)
+
+    @property
     def package_download_url(self) -> str:
         """The URL from which rented machines download RingRift; "" if there is none."""
         if (source := self._node.settings.rental.source) is not None:
             return source
-        member = self._node.state.members.get(self._node.name)
-        own_addresses = () if member is None else member.addresses
-        addresses = [address for address in own_addresses if is_reachable_from_provider(address, self._apis)]
+        addresses = [address for address in self._own_addresses if is_reachable_from_provider(address, self._apis)]
+        if self.join_route.uses_tunnels:
+            addresses = [TUNNEL_ADDRESS]
         if not addresses or self._package is None:
             return ""
         return f"http://{addresses[0]}/package/{self._package.digest}#sha256={self._package.digest}"
 
-    def _reachable_contacts(self) -> tuple[NodeContact, ...]:
-        contacts = list_voter_contacts(self._node.state)
-        reachable = (contact for contact in contacts if is_reachable_from_provider(contact.address, self._apis))
-        return tuple(reachable)[:CONTACTS_MAX]
+    @property
+    def _own_addresses(self) -> tuple[str, ...]:
+        member = self._node.state.members.get(self._node.name)
+        return () if member is None else member.addresses
+
+    def _list_contacts(self) -> tuple[NodeContact, ...]:
+        """The voters that a new machine reaches. Only a voter can send it the state."""
+        route = self.join_route
+        contacts = list[NodeContact]()
+        for contact in list_voter_contacts(self._node.state):
+            if route.uses_tunnels and contact.node == self._node.name:
+                contacts.insert(0, NodeContact(node=contact.node, address=TUNNEL_ADDRESS))
+            elif contact.address in route.addresses:
+                contacts.append(contact)
+        return tuple(contacts[:CONTACTS_MAX])
 
     def find_join_problem(self) -> str:
         """Why a new machine could not join; "" if nothing is known to prevent it."""
-        if not self._reachable_contacts():
+        if not self._list_contacts():
             return describe_unreachable([contact.address for contact in list_voter_contacts(self._node.state)])
         if not self.package_download_url:
-            return NO_SOURCE.format(why="the node has no public address" if self._package else "see its log")
+            return NO_SOURCE.format(why="the node has no port" if self._package else "see its log")
         return ""
 
     async def _write_command(self, payload: CommandPayload) -> None:
@@ -119,10 +141,20 @@ class LiveClusterAdapter:
             raise RingriftError(f"{payload.kind} was refused: {result.reason}")
 
 
-def describe_unreachable(addresses: Collection[str], remedy: str = ADVERTISE) -> str:
+def choose_join_route(
+    own_addresses: Collection[str], voter_addresses: Collection[str], apis: Collection[str], source: str | None
+) -> JoinRoute:
+    """Let machines call the cluster if they can reach a voter and a `source` of RingRift, and use tunnels otherwise."""
+    addresses = tuple(address for address in voter_addresses if is_reachable_from_provider(address, apis))
+    can_download = source is not None or any(is_reachable_from_provider(address, apis) for address in own_addresses)
+    has_port = bool(own_addresses)
+    return JoinRoute(addresses=addresses, uses_tunnels=has_port and not (addresses and can_download))
+
+
+def describe_unreachable(addresses: Collection[str]) -> str:
     """Say that rented machines cannot reach a cluster with these addresses, and what to do."""
     location = f" at {', '.join(addresses)}" if addresses else ""
-    return f"no rented machine could reach this cluster{location}: {remedy}"
+    return f"no rented machine could reach this cluster{location}: {ADVERTISE}"
 
 
 def is_reachable_from_provider(address: str, apis: Collection[str]) -> bool:

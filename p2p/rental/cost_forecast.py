@@ -12,7 +12,7 @@ from managers.audit.time_budget import DUTY
 from managers.deciders.audit.schedule import OWN_DUTY
 from managers.deciders.learning.traffic_budgets import LEADER_BYTES_S, PLAYER_BYTES_S
 from managers.rental.auto_scaling import AutoScaler
-from managers.rental.cost_report import CostReport
+from managers.rental.cost_report import CostReport, JoinRoute
 from managers.rental.gain_tracking import FIRST_MACHINES, MACHINES_PER_GAME, begin_tracking, describe_spending_rule
 from managers.rental.ledger import HOUR_S, AccountStatus, Ledger, RentalPhase
 from managers.rental.limits import MINUTE_S, shutdown_reserve_s
@@ -70,6 +70,7 @@ class CostForecast(StateRecord):
     other_machines: tuple[str, ...] = ()  # what other RingRift clusters have rented with the same accounts
     spending_rule: str = ""  # if set, the figures above are for the time in which all games gain
     learning_plan: tuple[str, ...] = ()  # how the first of `games` learns next, with the reasons
+    join_route: JoinRoute | None = None  # null: not known
 
 
 async def forecast_at_live_prices(
@@ -88,6 +89,7 @@ async def forecast_at_live_prices(
     choices = list[MatchedOffer]()
     notes = list[str]()
     urls = settings.provider_urls
+    uses_tunnels = costs.join_route is not None and costs.join_route.uses_tunnels
     for name in dict.fromkeys(request.provider for request in settings.machines):
         pending = [request for request in settings.machines if request.provider == name]
         reason = "no API key is set"
@@ -96,11 +98,13 @@ async def forecast_at_live_prices(
                 async with open_provider_client(name, keys[name], SteadyClock(), urls[name]) as provider:
                     while pending:
                         async with asyncio.timeout(OFFERS_S):
-                            offers = await fetch_offers(provider, pending[0])
+                            offers = await fetch_offers(provider, pending[0], uses_tunnels=uses_tunnels)
                         choices += offers
                         pending.pop(0)
                     if explain_each_entry or not choices:
-                        notes += await _explain_unmatched_entries(provider, settings, choices)
+                        notes += await _explain_unmatched_entries(
+                            provider, settings, choices, uses_tunnels=uses_tunnels
+                        )
             except (ProviderError, TimeoutError) as error:
                 reason = str(error) or f"no response within {OFFERS_S:g} s"
         if pending:
@@ -115,11 +119,11 @@ async def forecast_at_live_prices(
 
 
 async def _explain_unmatched_entries(
-    provider: Provider, settings: RentalSettings, choices: Sequence[MatchedOffer]
+    provider: Provider, settings: RentalSettings, choices: Sequence[MatchedOffer], *, uses_tunnels: bool
 ) -> list[str]:
     matched = {choice.request for choice in choices}
-    entries = [request for request in settings.machines if request.provider == provider.name]
-    causes = [await explain_no_offers(provider, request) for request in entries if request not in matched]
+    entries = [request for request in settings.machines if request.provider == provider.name and request not in matched]
+    causes = [await explain_no_offers(provider, request, uses_tunnels=uses_tunnels) for request in entries]
     return [cause for cause in causes if cause]
 
 

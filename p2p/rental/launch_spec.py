@@ -1,17 +1,18 @@
 """The order for a rented machine: its image, its environment, and the script that its container runs at each start.
 
-The script starts the watchdog, fetches the source of RingRift and hands over to deploy/bootstrap in it. It stays in the
-foreground, so the provider keeps its output. The only secret in the order is a token that is good for one node and
-expires.
+The script starts the watchdog, fetches the source of RingRift and hands over to deploy/bootstrap in it. A machine that
+cannot call its renter first starts an SSH server, and waits for the tunnel (tunnels.py). The script stays in the
+foreground, so the provider keeps its output. The order's secrets, a join token and a host key, fit one machine.
 """
 
 import ast
 import inspect
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import cache
 
 from managers.rental.proof.failure_reports import STEP_PREFIX
-from managers.rental.provider import MachineLaunchSpec
+from managers.rental.provider import SSH_PORT, MachineLaunchSpec
 from p2p.rental import own_machine
 from ringrift_core.config.rental_section import DEFAULT_IMAGE
 from ringrift_core.errors import InvalidArgumentError
@@ -20,19 +21,60 @@ PORT = 8770
 HOME = "/workspace"  # on the container's disk, which outlives a stop at Vast.ai but not at Runpod
 CUDA_MIN = 13.0  # the CUDA version that the builds of PyTorch in constraints.txt need
 LOST_MINUTES = "RENTAL_LOST_MINUTES"  # variable: `rental.lost_minutes`
+TUNNEL = "RENTAL_TUNNEL"  # variable: NODE@HOST:PORT, the node that a tunnel leads to and its entrance on the machine
+TUNNEL_HOST = "127.0.0.1"
+TUNNEL_PORT = 8771
+TUNNEL_ADDRESS = f"{TUNNEL_HOST}:{TUNNEL_PORT}"
+# Both ends give up a silent connection after this many keepalives. Until the server does, it holds the tunnel's port.
+KEEPALIVE_S = 10
+KEEPALIVES_MAX = 3
 
 SCRIPT_PREFIX = f"""#!/bin/sh
 mkdir -p {HOME}/ringrift && cd {HOME}/ringrift || exit 1
 echo "{STEP_PREFIX}started the container"
 [ -s own_machine.py ] || cat > own_machine.py <<'END_OF_PROGRAM'
 """
-# An earlier release in `rental.source` renews no deadline and has its own timer, so it gets an infinite one.
-SCRIPT_SUFFIX = f"""
+WATCHDOG_SCRIPT = f"""
 END_OF_PROGRAM
 export {own_machine.DEADLINE_FILE}="$PWD/deadline"
 [ -s deadline ] || echo $(($(date +%s) + {own_machine.FIRST_SECONDS})) > deadline
 while :; do env | python3 own_machine.py watch; sleep 1; done &
-
+"""
+# The server allows one key to open one port, and no commands. A provider's own start script may hold apt's lock.
+TUNNEL_SCRIPT = f"""
+(umask 077 && echo "$RENTAL_SSH_PRIVATE_KEY" | base64 -d > ssh_host_key)
+unset RENTAL_SSH_PRIVATE_KEY
+echo "ssh-ed25519 $RENTAL_SSH_CLIENT_KEY" > ssh_client_key
+cat > sshd_config <<END
+Port {SSH_PORT}
+HostKey $PWD/ssh_host_key
+AuthorizedKeysFile $PWD/ssh_client_key
+AuthenticationMethods publickey
+StrictModes no
+MaxSessions 0
+AllowTcpForwarding remote
+AllowStreamLocalForwarding no
+PermitListen {TUNNEL_ADDRESS}
+ClientAliveInterval {KEEPALIVE_S}
+ClientAliveCountMax {KEEPALIVES_MAX}
+PidFile none
+LogLevel ERROR
+END
+until [ -x /usr/sbin/sshd ]; do
+    apt-get -qq update
+    DEBIAN_FRONTEND=noninteractive apt-get -qq --no-install-recommends install openssh-server > /dev/null ||
+        {{ echo "cannot install the SSH server"; sleep 30; }}
+done < /dev/null
+mkdir -p /run/sshd
+while :; do /usr/sbin/sshd -De -f "$PWD/sshd_config"; sleep 30; done &
+echo "{STEP_PREFIX}started the SSH server"
+until python3 -c 'import socket; socket.create_connection(("{TUNNEL_HOST}", {TUNNEL_PORT}))' 2> /dev/null; do
+    sleep 2
+done
+echo "{STEP_PREFIX}accepted the tunnel"
+"""
+# An earlier release in `rental.source` renews no deadline and has its own timer, so it gets an infinite one.
+SCRIPT_SUFFIX = f"""
 fetch() {{
     rm -rf source.new
     mkdir source.new &&
@@ -55,6 +97,15 @@ exec sh source/deploy/bootstrap/node.sh
 """
 
 
+@dataclass(frozen=True, slots=True)
+class TunnelOrder:
+    """What a machine needs to accept a tunnel. The keys are in OpenSSH's formats, encoded in base64."""
+
+    node: str  # the node that opens the tunnel
+    client_key: str  # that node's public key
+    host_key: str = field(repr=False)  # the machine's private key
+
+
 def build_launch_spec(  # noqa: PLR0913 - one for each part of the order
     name: str,
     token: str,
@@ -66,6 +117,7 @@ def build_launch_spec(  # noqa: PLR0913 - one for each part of the order
     lifetime_s: float = 1800.0,
     options: Sequence[str] = (),
     url: str = "",
+    tunnel: TunnelOrder | None = None,
 ) -> MachineLaunchSpec:
     """Make the order for a machine that runs one node.
 
@@ -79,6 +131,7 @@ def build_launch_spec(  # noqa: PLR0913 - one for each part of the order
         lifetime_s: The time from the machine's start to its first deadline.
         options: Additional arguments for ringrift-p2p.
         url: Another address of the provider's API, for tests.
+        tunnel: Set if the machine cannot call its renter.
 
     Raises:
         InvalidArgumentError: An option contains a space, which would split it in two.
@@ -86,7 +139,7 @@ def build_launch_spec(  # noqa: PLR0913 - one for each part of the order
     if any(len(option.split()) != 1 for option in options):
         raise InvalidArgumentError(f"options for a rented node cannot contain spaces: {' '.join(options)!r}")
     source, _, sha256 = source.partition("#sha256=")
-    environment: Mapping[str, str] = {
+    environment = {
         "RENTAL_TOKEN": token,
         "RENTAL_SOURCE": source,
         "RENTAL_SHA256": sha256,
@@ -95,16 +148,28 @@ def build_launch_spec(  # noqa: PLR0913 - one for each part of the order
         "RENTAL_OPTIONS": " ".join(options),
         own_machine.URL: url,
     }
+    script = SCRIPT_PREFIX + _minify_watchdog() + WATCHDOG_SCRIPT
+    if tunnel is not None:
+        script += TUNNEL_SCRIPT
+        environment[TUNNEL] = f"{tunnel.node}@{TUNNEL_ADDRESS}"
+        environment["RENTAL_SSH_CLIENT_KEY"] = tunnel.client_key
+        environment["RENTAL_SSH_PRIVATE_KEY"] = tunnel.host_key
     return MachineLaunchSpec(
         name=name,
         image=image,
-        start=SCRIPT_PREFIX + _minify_watchdog() + SCRIPT_SUFFIX,
-        ports=(PORT,),
+        start=script + SCRIPT_SUFFIX,
+        ports=(PORT,) if tunnel is None else (PORT, SSH_PORT),
         environment={variable: value for variable, value in environment.items() if value},
         disk_gb=disk_gb,
         lifetime_s=lifetime_s,
         has_ssh=image != DEFAULT_IMAGE,
     )
+
+
+def read_tunnel_addresses(environment: Mapping[str, str]) -> dict[str, str]:
+    """Return the entrance of this machine's tunnel, by the node that it leads to. Other machines have none."""
+    node, _, address = environment.get(TUNNEL, "").rpartition("@")
+    return {node: address} if node else {}
 
 
 @cache

@@ -14,7 +14,7 @@ from managers.rental import actions, deadlines, ledger_updates
 from managers.rental.auto_scaling import CLOSED_S, NO_OFFERS, AutoScaler, count_useful_machines
 from managers.rental.cluster_view import ClusterView
 from managers.rental.gain_tracking import follow_gains, needs_final_tests
-from managers.rental.ledger import Ledger, Rental, RentalPhase
+from managers.rental.ledger import Ledger, Rental, RentalPhase, Tunnel
 from managers.rental.limits import release_over_limits, release_unneeded
 from managers.rental.machine_health import extend_deadlines_after_pause, update_rental_phases
 from managers.rental.offer_ranking import MatchedOffer
@@ -29,7 +29,9 @@ from managers.rental.proof.verdict import (
     forget_expired_proofs,
 )
 from managers.rental.provider import (
+    SSH_PORT,
     AccountBlockedError,
+    AddressCache,
     BulkDestroyer,
     MachineLaunchSpec,
     OrderRefusedError,
@@ -131,6 +133,7 @@ class Renter:
         self._next_deadline: float | None = None  # what a renewal grants; None before the first poll
         self._refusals = 0  # consecutive refused orders in the present check
         self._refused = RefusalTracker()
+        self._uses_tunnels = False  # in the present check
         self._refusal = ""  # why the latest order was refused; "" if it was not
         self._error = ""  # the error that prevents renting in the present check
         self._recent_errors = deque(("", ""), maxlen=2)  # errors of the last two checks; one alone raises no alarm
@@ -162,6 +165,7 @@ class Renter:
         count, self.waits = self._scaling.decide_scale_up(self.ledger, cluster, now)
         self.useful = count_useful_machines(self.ledger, cluster)
         self._refusals = 0
+        self._uses_tunnels = cluster.uses_tunnels
         self._error = cluster.join_problem if self.waits == cluster.join_problem else ""
         try:
             if count:
@@ -183,7 +187,7 @@ class Renter:
             if provider is None:
                 continue
             try:
-                offers += await fetch_offers(provider, request)
+                offers += await fetch_offers(provider, request, uses_tunnels=self._uses_tunnels)
             except ProviderError as error:
                 self._error = f"cannot list offers from {request.provider}: {error}"
                 logger.warning("%s", self._error)
@@ -214,7 +218,10 @@ class Renter:
 
     async def _explain_no_offers(self) -> str:
         requests = [request for request in self.ledger.plan.machines if request.provider in self._providers]
-        causes = [await explain_no_offers(self._providers[request.provider], request) for request in requests]
+        causes = [
+            await explain_no_offers(self._providers[request.provider], request, uses_tunnels=self._uses_tunnels)
+            for request in requests
+        ]
         return "; ".join(filter(None, (NO_OFFERS, *causes)))
 
     async def _rent_batch(self, choices: list[MatchedOffer], count: int, deadline: float) -> int:
@@ -261,6 +268,8 @@ class Renter:
         now = self._clock()
         deadline = deadlines.first_deadline(self._settings, now)
         self.ledger = ledger_updates.record_order_intent(self.ledger, offer, choice.request, name, now, deadline)
+        if SSH_PORT in order.ports:
+            self.ledger = self.ledger.with_tunnel(name, Tunnel(node=self.ledger.node))
 
         try:
             machine_id = await self._send_order(choice, order)
@@ -461,6 +470,10 @@ class Renter:
                     tasks.create_task(self._refresh_machine_list(name, provider, now))
 
     async def _refresh_machine_list(self, name: str, provider: Provider, now: float) -> None:
+        if isinstance(provider, AddressCache):
+            for rental in self.ledger.rentals.values():
+                if rental.provider == name and rental.tunnel is not None and rental.tunnel.error:
+                    provider.expire_addresses(rental.machine_id)
         try:
             machines = await provider.list_machines()
         except ProviderError as error:

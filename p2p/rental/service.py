@@ -26,6 +26,7 @@ from managers.rental.ledger_updates import (
     RenterRoleGrant,
     accrue_running_costs,
     estimate_current_costs,
+    record_tunnel_errors,
     take_over_ledger,
 )
 from managers.rental.limits import first_lifetime_s
@@ -54,6 +55,7 @@ from p2p.rental.providers.provider_factory import URLS, open_provider_client
 from p2p.rental.renter import Renter, poll_interval_s
 from p2p.rental.source_package import SourcePackage, build_source_package
 from p2p.rental.traffic_poller import TrafficPoller
+from p2p.rental.tunnels import SshTunnels
 from p2p.transport.client.signed_calls import CallError
 from ringrift_core.config.environment import copy_environment
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
@@ -85,6 +87,7 @@ class RentalService:
         orders: MemberAdmin,
         keys: Mapping[str, SecretToken],
         calls: SignedRequestSender,
+        tunnels: SshTunnels,
         withdrawn: Container[str] = (),
     ) -> None:
         """`keys` are API keys by provider, without which the node never rents. `withdrawn` guests failed audits."""
@@ -94,6 +97,7 @@ class RentalService:
         self._keys = keys
         self._file = LedgerFile(node.folder.rental)
         self._calls = calls
+        self._tunnels = tunnels
         self._withdrawn = withdrawn
         self._traffic = TrafficPoller(calls, node.clock)
         self._settings: RentalSettings = node.settings.rental
@@ -143,7 +147,9 @@ class RentalService:
             Service(name="RENTAL_TRAFFIC", run=periodic(READING_S, self._poll_traffic), progress_s=STEP_S),
         )
         renter_services = services if self._keys else ()
-        return (*renter_services, *self.machine_checks.services)
+        # Without a key too, so that machines can still hand over their games.
+        tunnels = Service(name="RENTAL_TUNNELS", run=lambda _: self._tunnels.run(self._list_ssh_addresses))
+        return (*renter_services, tunnels, *self.machine_checks.services)
 
     def _periodic_runner(self, interval_s: float, action: Action) -> Callable[[Beat], Coroutine[Any, Any, None]]:
         async def run(beat: Beat) -> None:
@@ -168,6 +174,7 @@ class RentalService:
         if (renter := self.renter) is not None:
             with self._duty.track_attempt():
                 renter.ledger = record_game_usage(renter.ledger, self._node.state, self._node.clock())
+                renter.ledger = record_tunnel_errors(renter.ledger, self._tunnels.errors)
                 charged_at = renter.ledger.charged_at
                 await renter.manage_machines()
                 if renter.ledger.charged_at == charged_at:
@@ -186,6 +193,10 @@ class RentalService:
     async def _poll_traffic(self) -> None:
         if self.renter is not None:
             await self._traffic.poll(self.renter.ledger)
+
+    def _list_ssh_addresses(self) -> dict[str, str]:
+        tunnels = self.ledger.tunnels.items()
+        return {name: tunnel.address for name, tunnel in tunnels if tunnel.node == self._node.name and tunnel.address}
 
     def _collect_observations(self) -> RenterObservations:
         node = self._node
@@ -262,6 +273,7 @@ class RentalService:
             lost_minutes=settings.lost_minutes,
             lifetime_s=first_lifetime_s(settings),
             url="" if url == URLS[request.provider] else url,
+            tunnel=self._tunnels.build_order(name) if cluster.join_route.uses_tunnels else None,
         )
 
     def _provider_url(self, provider: str) -> str:
@@ -405,9 +417,11 @@ class RentalService:
         waits = "no node is renting machines right now" if renter is None else renter.waits
         would_rent = () if renter is None else renter.would_rent
         costs = build_cost_report(ledger, waits, would_rent, self._node.clock(), nothing_left=is_empty)
+        cluster = self._create_cluster_adapter()
         node_facts = {
             "useful_nodes": None if renter is None else renter.useful,
             "providers": tuple(self._keys),
-            "join_problem": self._create_cluster_adapter().find_join_problem() if self._keys else "",
+            "join_problem": cluster.find_join_problem() if self._keys else "",
+            "join_route": cluster.join_route if self._keys else None,
         }
         return costs.model_copy(update=node_facts)

@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 
 from managers.state.cluster_state import ClusterState
 from managers.state.ports import BusyError
+from managers.state.records.members import RENTER
 from p2p.auth.lanes import Lane
 from p2p.transport.server.error_responses import RequestError
 from p2p.transport.tcp import TcpOption, set_tcp_option
@@ -40,14 +41,18 @@ def find_relays_for_node(node: str, state: ClusterState) -> list[str]:
     """Return the members that may relay calls to a node, in the order in which it parks there and others try them.
 
     Every member computes the same order (rendezvous hashing), so there is no need to announce where a node parks.
-    Guests are left out.
+    Guests are left out. For an own node the renter comes first, since rented machines may reach no other.
     """
     dialable_nodes = (
         member.node
         for member in state.members.values()
         if member.addresses and member.node != node and not member.is_guest
     )
-    return _sort_relays_by_hash(node, dialable_nodes)
+    relays = _sort_relays_by_hash(node, dialable_nodes)
+    renter = state.roles.get(RENTER)
+    if renter is not None and not state.is_known_guest(node):
+        relays.sort(key=lambda relay: relay != renter.node)
+    return relays
 
 
 def find_rented_relays(node: str, state: ClusterState) -> list[str]:

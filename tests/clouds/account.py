@@ -119,6 +119,7 @@ class Account:
             started_at=it.made_at,
             spot=it.spot,
             host=it.host.host,
+            addresses=it.addresses if it.state is State.RUNNING else {},
             traffic_price=it.host.traffic_price,
             loading_dollars_per_hour=it.dollars_per_hour * self.market.habits.disk,
         )

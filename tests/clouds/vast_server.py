@@ -184,7 +184,7 @@ class VastServer(ProviderServer):
             "min_bid": host.spot_dollars_per_hour,
             "cpu_cores_effective": float(host.cores),
             "cuda_max_good": 13.0,
-            "direct_port_count": 100,
+            "direct_port_count": 100 if host.hardware.mapped_ports is None else host.hardware.mapped_ports,
             "disk_space": host.hardware.disk_gb,
             "compute_cap": round(100 * host.hardware.compute_capability),
             "gpu_ram": 1000 * host.hardware.gpu_memory_gb,

@@ -28,7 +28,6 @@ from ringrift_core.players.names import NET_FREE_DIGESTS
 from tests.clouds.market import Host, RentedMachine
 from tests.soak.harness.rented_hosts import HOME, NamespaceHosts
 from tests.soak.harness.rented_machines import FIXED, Owner, RentedMachines, process_tree
-from tests.soak.programs import game_logging_node
 from tests.soak.servers import HOSTS, hindered, hosts
 from tests.support.system.certificates import write_certificate
 from tests.tidy import ROOT
@@ -49,13 +48,13 @@ LEARNING = {
     "evaluation": {"time_share": 1},
     "promotion": {"random_win_rate": 0.5, "heuristic_win_rate": 0.1},
 }
+GAME_LOGGING_SITE = ROOT / "tests/soak/game_logging_site"
 DOWNLOAD = "import sys, urllib.request; sys.stdout.buffer.write(urllib.request.urlopen(sys.argv[1], timeout=60).read())"
 
 
 class ComputingMachines(RentedMachines):
     """Machines that run jobs. They download the package of their order, but run this checkout."""
 
-    program = game_logging_node.MODULE
     settings = (*(setting for setting in FIXED if "disable_local_tasks" not in setting), "node.cores=1")
 
     def _begin(self, machine: RentedMachine) -> None:
@@ -206,7 +205,7 @@ async def run_night(folder: Path, sleep_s: float, *, is_short: bool) -> None:
     """AssertionError if the night fails."""
     offers = [Host(f"h{number}", gpu="", gpus=0) for number in range(MACHINES + 2)]
     with NamespaceHosts([offer.host for offer in offers], "vast", OWNER_LINK, RENTED_LINK) as places:
-        places.environment |= {"PLAYED_FILE": str(folder / "played"), "PYTHONPATH": str(ROOT)}
+        places.environment |= {"PLAYED_FILE": str(folder / "played"), "PYTHONPATH": f"{GAME_LOGGING_SITE}:{ROOT}"}
         async with ComputingMachines(folder, offers, "vast", places) as cloud:
             night = NightRun(cloud, places.net)
             try:

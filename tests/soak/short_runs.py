@@ -60,6 +60,7 @@ IN_NAMESPACES = (
     "tests.soak.measurements.distribution_faults FOLDER",
     "tests.soak.mixes FOLDER --seeds 1",
     "tests.soak.rented_cluster FOLDER --short",
+    "tests.soak.rented_from_laptop FOLDER --cases short",
     "tests.soak.rented_from_node FOLDER --cases wrong-address",
     "tests.soak.rented_night FOLDER --sleep-seconds 10 --short",
     "tests.soak.rollout FOLDER",

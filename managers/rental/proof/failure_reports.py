@@ -47,5 +47,6 @@ def record_failure_report(ledger: Ledger, rental: Rental, output: str, error: st
         last_step=steps[-1] if steps else "",
         output=tuple(lines[-KEPT_LINES:]),
         output_error=error,
+        tunnel_error="" if rental.tunnel is None else rental.tunnel.error,
     )
     return ledger.model_copy(update={"failure_reports": (*ledger.failure_reports, report)[-REPORTS_MAX:]})

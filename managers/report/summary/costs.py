@@ -16,6 +16,9 @@ SAMPLE_MAX_S = 120.0  # one sample of the jobs stands for at most this much time
 BUDGET_USED_UP = "budget_used_up"
 SHUTDOWN_REQUESTED = "shutdown_requested"
 ESTIMATE_TEXT = "This is an estimate: machines that nobody watched are charged until their deadline."
+ENDED_UNWATCHED_TEXT = (
+    "This is an estimate: machines shut down while this node was asleep or away, and are charged until their deadline."
+)
 END_TEXTS = {  # by the result of `find_end_cause`; guests may read these, so they contain no amounts
     BUDGET_USED_UP: "Renting has ended because the budget is used up.",
     SHUTDOWN_REQUESTED: "Renting was ended on request.",
@@ -132,7 +135,8 @@ def summarize_cost(
     if not (current.estimated_dollars and current.estimated_until > since):
         return cost.model_copy(update={"detail": detail})
     text = cost.text if cost.dollars is None else f"Up to {cost.text}"
-    return cost.model_copy(update={"text": text, "detail": f"{ESTIMATE_TEXT} {detail}", "is_estimate": True})
+    reason = ENDED_UNWATCHED_TEXT if current.past_estimated_dollars else ESTIMATE_TEXT
+    return cost.model_copy(update={"text": text, "detail": f"{reason} {detail}", "is_estimate": True})
 
 
 def _summarize_history(spending: SpendingHistory, since: float, stage: RentalStage) -> CostSummary:

@@ -61,7 +61,10 @@ TrialOption = Annotated[
 ]
 AdvertiseOption = Annotated[
     str | None,
-    typer.Option(metavar="HOST:PORT", help="Public address at which rented machines reach the node that this starts."),
+    typer.Option(
+        metavar="HOST:PORT",
+        help="Public address at which rented machines reach the node that this starts. Without one, it calls them.",
+    ),
 ]
 
 

@@ -14,7 +14,7 @@ import typer
 from managers.machine.node_folder import NodeFolder
 from managers.machine.resource_monitor import explain_low_memory
 from managers.rental import plan_edits
-from managers.rental.cost_report import CostReport, build_stored_cost_report, explain_rental_end
+from managers.rental.cost_report import CostReport, JoinRoute, build_stored_cost_report, explain_rental_end
 from managers.rental.ledger import Ledger
 from managers.rental.ledger_storage import read_ledger
 from managers.rental.ledger_updates import estimate_current_costs, list_other_machines
@@ -30,7 +30,7 @@ from p2p.cli.views.rental_costs import format_forecast
 from p2p.membership.addresses.advertised import advertised_addresses
 from p2p.membership.join.bootstrap import list_voter_contacts
 from p2p.membership.repair.stored_state import read_stopped_node_state
-from p2p.rental.cluster_access import NO_SOURCE, describe_unreachable, is_reachable_from_provider
+from p2p.rental.cluster_access import NO_SOURCE, choose_join_route, describe_unreachable
 from p2p.rental.cost_forecast import OFFERS_S, forecast_at_live_prices
 from p2p.rental.providers.api_keys import API_KEY_VARIABLES, read_api_keys
 from p2p.rental.providers.provider_factory import open_provider_client
@@ -79,9 +79,14 @@ def print_preview(preview: RentPreview, *, dry_run: bool, as_json: bool) -> None
     if preview.is_new_budget or dry_run:
         blockers += account_errors
 
-    findings = {"games": games.active, "games_from_scratch": games.from_scratch, "blockers": tuple(blockers)}
+    findings: dict[str, object] = {
+        "games": games.active,
+        "games_from_scratch": games.from_scratch,
+        "blockers": tuple(blockers),
+    }
     findings["other_machines"] = tuple(other_machines)
     findings["learning_plan"] = games.first_plan if dry_run else ()
+    findings["join_route"] = preview.costs.join_route
     forecast = forecast.model_copy(update=findings)
     if dry_run and as_json:
         typer.echo(forecast.model_dump_json())
@@ -209,11 +214,12 @@ def preview_stopped_node(loaded: LoadedSettings, dollars: float | None, *, is_tr
     _print_plan_notes(loaded, ledger.plan, dollars)
 
     settings = loaded.settings
-    costs = build_stored_cost_report(ledger)
+    route = _predict_join_route(settings, state, keys or API_KEY_VARIABLES)
+    costs = build_stored_cost_report(ledger).model_copy(update={"join_route": route})
     if reason := explain_rental_end(costs):
         blockers.append(f"renting has ended ({reason}); to rent again, repeat this command while the node is running")
     blockers += _find_missing_key(ledger.plan, keys)
-    blockers += _find_join_blockers(settings, state, keys or API_KEY_VARIABLES)
+    blockers += _find_join_blockers(settings, state, route)
     blockers += _find_start_blockers(settings, state)
     rental = settings.rental.model_copy(update=dict(ledger.plan))
     return RentPreview(loaded, rental, games, costs, tuple(blockers), is_new_budget)
@@ -233,21 +239,23 @@ def _read_cluster_state(settings: Settings, folder: NodeFolder) -> ClusterState 
     return None
 
 
-def _find_join_blockers(settings: Settings, state: ClusterState, providers: Collection[str]) -> Iterator[str]:
-    """Yield why rented machines could not reach the node that is about to start, or not download RingRift from it."""
+def _predict_join_route(settings: Settings, state: ClusterState, providers: Collection[str]) -> JoinRoute:
+    """Return how rented machines will reach the node that is about to start."""
     port = settings.node.port or NODE_PORT
-    addresses = list(advertised_addresses(settings.node.model_copy(update={"port": port}), reached=None))
+    own_addresses = advertised_addresses(settings.node.model_copy(update={"port": port}), reached=None)
+    voter_addresses = list(own_addresses)
     contacts = list_voter_contacts(state)
     if len(contacts) > 1:  # machines can join through any voter
-        addresses += [contact.address for contact in contacts if contact.address not in addresses]
-
+        voter_addresses += [contact.address for contact in contacts if contact.address not in own_addresses]
     provider_urls = [settings.rental.provider_urls[provider] for provider in providers]
-    if not any(is_reachable_from_provider(address, provider_urls) for address in addresses):
-        remedy = (
-            f"open or forward port {port} to this machine, and pass its public address as --advertise HOST:PORT "
-            "(node.advertise), or run the command on a server that has one"
-        )
-        yield describe_unreachable(addresses, remedy)
+    return choose_join_route(own_addresses, voter_addresses, provider_urls, settings.rental.source)
+
+
+def _find_join_blockers(settings: Settings, state: ClusterState, route: JoinRoute) -> Iterator[str]:
+    """Yield why rented machines could not join the node that is about to start, or not download RingRift from it."""
+    is_non_voter = settings.node.node_id in state.members and settings.node.node_id not in state.acting_voters
+    if state.acting_voters and is_non_voter and not route.addresses:
+        yield describe_unreachable([contact.address for contact in list_voter_contacts(state)])
     if settings.rental.source is None:
         try:
             build_source_package()

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from managers.rental.cost_report import CostReport, explain_rental_end
+from managers.rental.cost_report import CostReport, JoinRoute, explain_rental_end
 from managers.runtime.redaction import make_printable
 from managers.state.printable_line import one_line
 from p2p.cli.views.responsive_table import TerminalTable
@@ -99,6 +99,8 @@ def format_forecast(forecast: "CostForecast") -> list[str]:
     if forecast.learning_plan:
         plan_lines = [f"           {one_line(line)}" for line in forecast.learning_plan]
         notes = [f"plan:      for {forecast.games[0]}", *plan_lines, *notes]
+    if forecast.join_route is not None and (access := _describe_join_route(forecast.join_route)):
+        notes.insert(0, f"access:    {access}")
     if forecast.games:
         notes.insert(0, f"games:     {', '.join(forecast.games)}")
     if not forecast.machines:
@@ -124,3 +126,11 @@ def format_forecast(forecast: "CostForecast") -> list[str]:
         "own jobs",
         *notes,
     ]
+
+
+def _describe_join_route(route: JoinRoute) -> str:
+    if route.uses_tunnels:
+        return "your node calls the machines over SSH, so it needs no public address or open port"
+    if not route.addresses:
+        return ""
+    return f"the machines call {one_line(' or '.join(route.addresses))}, which must be open to the internet"

@@ -7,10 +7,11 @@ or no node could try before), `moved` is set: the node then ends its session cle
 import asyncio
 import logging
 from bisect import bisect
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 from pydantic import ValidationError
 
+from managers.rental.ledger import Tunnel, machine_node_name
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.ports import StateSource
 from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
@@ -68,9 +69,13 @@ class OwnAddressMonitor:
         self.moved = asyncio.Event()
         self._unreached = set[str]()  # members that could not reach this node when they last tried
         self.health_conditions: tuple[Condition, ...] = ()
+        # By machine. These machines reach one node through their tunnel, and the others through that one as a relay.
+        self.list_tunnels: Callable[[], Mapping[str, Tunnel]] = dict
 
     def needs_relays(self) -> bool:
         """Return whether some members cannot dial this node."""
+        if any(tunnel.node != self._node.node_id for tunnel in self.list_tunnels().values()):
+            return True
         own_record = self._source.state.members.get(self._node.node_id)
         return own_record is not None and (
             not own_record.addresses or bool(self._unreached & self._source.state.members.keys())
@@ -81,7 +86,7 @@ class OwnAddressMonitor:
         state = self._source.state
         name = self._node.node_id
         own_record = state.members.get(name)
-        others = sorted(state.members.keys() - {name})
+        others = sorted(state.members.keys() - {name, *map(machine_node_name, self.list_tunnels())})
         if self._skips_left or own_record is None or not others or not self._node.port:
             self._skips_left = max(0, self._skips_left - 1)
             return

@@ -33,7 +33,7 @@ WAITING_MAX = 10_000  # the queue holds at most this many lines
 END_S = 5.0  # how long to wait for the last lines to be written
 LINE_CHARS_MAX = 8_000  # the limit on a text with its traceback, and separately on all its fields
 PLAIN = re.compile(r"[^\s=\"]+")  # a value that needs no quotes
-NOISY = ("asyncio", "aiohttp")  # only their warnings and errors matter here
+NOISY = ("asyncio", "aiohttp", "asyncssh")  # only their warnings and errors matter here
 
 
 @contextmanager

@@ -98,6 +98,8 @@ def describe_failure_report(report: FailureReport, output_lines: int) -> list[st
         f"  provider's message: {report.provider_message or 'none'}",
         f"  last step: {report.last_step or no_step}",
     ]
+    if report.tunnel_error:
+        lines.append(f"  no SSH tunnel: {report.tunnel_error}")
     if report.output_error:
         lines.append(f"  its output could not be read: {report.output_error}")
     return lines + [f"  | {line}" for line in report.output[-output_lines:]]

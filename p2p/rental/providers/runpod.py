@@ -1,7 +1,7 @@
 """Runpod: containers in data centers (SECURE) and on machines of others (COMMUNITY), by its REST API, version 2.
 
 The provider stops a machine at a time that is postponed for as long as its cluster wants it. Spot machines and those
-without GPUs are not offered. The list of machines does not say where they are reached, so each is queried once.
+without GPUs are not offered. The list of machines does not say where they are reached, so each is queried.
 
 Orders have no volume, because many volumes are network file systems that ignore permissions and misreport their free
 space. A machine that stops therefore loses its files, costs nothing, and is replaced.
@@ -147,6 +147,7 @@ class RunpodProvider:
         self._calls = calls
         self._clock = clock
         self._running: dict[_BootKey, _PodRuntime] = {}  # cached details of the machines whose container is running
+        self._expired: dict[str, None] = {}  # an ordered set of the machines whose details are to be read again
 
     async def search_offers(self, search: provider.OfferSearchCriteria) -> Sequence[MachineOffer]:
         """Machines that could be rented now, the cheapest first."""
@@ -166,13 +167,21 @@ class RunpodProvider:
         pods = [pod async for pod in self._list_pods() if pod.status != GONE]
         running = {_pod_boot_identity(pod): pod for pod in pods if pod.status == "RUNNING"}
 
-        # The list lacks the ports of running machines, so fetch them once for each boot.
+        # The list lacks the ports of running machines, so fetch them once for each boot, and when they expire.
         self._running = {boot: runtime for boot, runtime in self._running.items() if boot in running}
-        for start in list(running.keys() - self._running.keys())[:DETAILS_MAX]:
+        cached = {machine_id: (machine_id, started_at) for machine_id, started_at in self._running}
+        self._expired = {machine_id: None for machine_id in self._expired if machine_id in cached}
+        due = [*(running.keys() - self._running.keys()), *(cached[machine_id] for machine_id in self._expired)]
+        for start in due[:DETAILS_MAX]:
+            self._expired.pop(running[start].id, None)
             runtime = running[start].runtime or await self._fetch_pod_runtime(running[start].id)
             if runtime is not None:
                 self._running[start] = runtime
         return [_parse_machine(pod, self._running.get(_pod_boot_identity(pod))) for pod in pods]
+
+    def expire_addresses(self, machine_id: str) -> None:
+        """Have a machine's ports read again, since they may have been mapped late, or anew."""
+        self._expired[machine_id] = None
 
     async def rent(self, offer: MachineOffer, order: MachineLaunchSpec) -> str:
         """Rent a machine; returns its id."""
@@ -255,7 +264,9 @@ def _parse_offers(gpu: _GpuType, cloud: str, search: provider.OfferSearchCriteri
             dollars_per_hour=dollars,
             host=f"{center.id or cloud} {gpu.id}",
             hardware=provider.OfferHardware(
-                compute_capability=0.0 if UNSUPPORTED.search(gpu.id) else None, gpu_memory_gb=gpu.memory
+                compute_capability=0.0 if UNSUPPORTED.search(gpu.id) else None,
+                gpu_memory_gb=gpu.memory,
+                mapped_ports=None if cloud == "SECURE" else 0,  # other hosts may lack a public address, without notice
             ),
             is_pool=center.availability in PLENTIFUL,
         )

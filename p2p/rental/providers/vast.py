@@ -96,6 +96,7 @@ class _Offer(_TrafficPrices):
     inet_down: float | None = None  # Mbit/s
     inet_up: float | None = None
     reliability2: float | None = None
+    direct_port_count: int | None = None
 
 
 class _OfferList(BaseModel):
@@ -170,7 +171,7 @@ class VastProvider:
             "inet_down": {"gte": provider.LINK_MBIT_MIN},
             "inet_up": {"gte": provider.LINK_MBIT_MIN},
             "reliability2": {"gte": provider.RELIABILITY_MIN},
-            "direct_port_count": {"gte": 1},
+            "direct_port_count": {"gte": max(1, search.mapped_ports_min)},
             price: {"lte": search.dollars_per_hour_max},
             "allocated_storage": search.disk_gb,
             "type": "bid" if search.spot else "on-demand",
@@ -304,6 +305,7 @@ def _parse_offer(offer: _Offer, *, spot: bool) -> MachineOffer:
             download_mbit=offer.inet_down,
             upload_mbit=offer.inet_up,
             reliability=offer.reliability2,
+            mapped_ports=offer.direct_port_count,
         ),
     )
 

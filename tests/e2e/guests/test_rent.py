@@ -68,18 +68,3 @@ async def end_alone(folder: Path) -> None:
         process.wait()
         assert "no rented machines are left" in await owner.end_all()
         assert cloud.market.existing() == []
-
-
-def test_with_a_private_address_nothing_is_rented(tmp_path: Path):
-    async def run() -> None:
-        async with RentedMachines(tmp_path, [Host("h1")], "runpod") as cloud:
-            owner = Owner(tmp_path / "owner", cloud, "192.168.1.7:8770", budget_dollars=5.0)
-            process = owner.start()
-            try:
-                await owner.until(lambda costs: "could reach this cluster at 192.168.1.7:8770" in costs.waits)
-                assert cloud.market.every == {}
-            finally:
-                process.terminate()
-                process.wait()
-
-    asyncio.run(run())

@@ -114,6 +114,7 @@ class Owner:
     def __init__(self, folder: Path, cloud: RentedMachines, advertise: str = "", **rental: object) -> None:
         """`advertise`: the address that the node gives to others; `rental`: settings, besides short times."""
         self.folder = folder
+        self.log = folder.with_suffix(".log")
         self._file = folder.with_suffix(".json")
         self._started = cloud.owners
         self._at_home = cloud.places.at_home
@@ -133,7 +134,7 @@ class Owner:
     def start(self, *options: str, **variables: str) -> subprocess.Popen[bytes]:
         """The one command; it brings up the node in this folder, or gives the running one the plan."""
         self._file.write_text(json.dumps(self.settings))
-        with self.folder.with_suffix(".log").open("ab") as log:
+        with self.log.open("ab") as log:
             words = self._at_home([*self.program, "rent", str(self._file), "--data-dir", str(self.folder), *options])
             process = subprocess.Popen(words, env=self._environment | variables, stdout=log, stderr=log)
         self._started.append(process)

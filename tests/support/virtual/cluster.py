@@ -115,7 +115,7 @@ class VirtualCluster(ProcessCluster):
         """Prepare the folder of a guest; returns its name."""
         name = redeem_join_token(self.folder / "guest", token)
         (self.folder / "guest").rename(self.folder / name)
-        self.ports[name] = self._choose_port()
+        self.ports[name] = self.choose_port()
         return name
 
     def send_signal(self, name, number):
@@ -182,6 +182,15 @@ class VirtualCluster(ProcessCluster):
         """Cut the network between two groups of nodes; the test still reaches all."""
         self.scheduler.network.cuts |= set(map(frozenset, product(side, other_side)))
 
+    def change_address(self, name):
+        """As a laptop in another network: its connections stay silent for ever, and new ones work."""
+        network = self.scheduler.network
+        lost_link = frozenset({"old address"})
+        network.cuts.add(lost_link)
+        for ports, link in network.links.items():
+            if name in link and len(link) > 1:
+                network.links[ports] = lost_link
+
     def heal(self, name):
         """Reconnect a node with all others."""
         network = self.scheduler.network
@@ -239,7 +248,7 @@ class VirtualCluster(ProcessCluster):
 
     def serve(self, handler):
         """Run an aiohttp handler outside the cluster, such as a webhook; returns its URL."""
-        port = self._choose_port()
+        port = self.choose_port()
 
         async def run():
             runner = web.ServerRunner(web.Server(handler, access_log=None))
@@ -254,7 +263,7 @@ class VirtualCluster(ProcessCluster):
         self.scheduler.spawn(OUTSIDE, run())
         return f"http://127.0.0.1:{port}"
 
-    def _choose_port(self):
+    def choose_port(self):
         taken = {*self.ports.values(), *self.scheduler.network.listeners}
         return next(port for port in iter(free_port, None) if port not in taken)
 

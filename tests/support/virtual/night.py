@@ -37,14 +37,19 @@ RENTAL = {
     "max_nodes": MACHINES_MAX, "check_seconds": 15, "lag_seconds": 30, "proof_seconds": 10, "start_minutes": 1.5,
     "drain_minutes": 1, "lost_minutes": 3, "vast_url": UNUSED_URL, "source": f"{UNUSED_URL}/source.tar",
 }  # fmt: skip
+INTERNET_URL = "https://provider.invalid"  # its machines cannot reach nodes on loopback
 TICK_S = 1.0  # also the least step of the clock
 
 
 class RentedNight:
     """Nets follow `curve`, a LearningCurve. `cluster.jobs` and `market` have the truth."""
 
-    def __init__(self, cluster, curve, seed=0, *, has_stop_times=False):
+    def __init__(self, cluster, curve, seed=0, *, has_stop_times=False, is_behind_nat=False):
         self.cluster = cluster
+        self._rental = dict(RENTAL)
+        if is_behind_nat:
+            self._rental["vast_url"] = INTERNET_URL
+            cluster.scheduler.network.behind_nat.add(OWNER)
         hosts = [Host(f"host-{number}", DOLLARS_PER_HOUR, traffic_price=TRAFFIC_PRICE) for number in range(HOSTS)]
         self.market = Market(hosts, cluster.scheduler.true_time, TIMINGS, seed)
         self.machines = RentedMachines(cluster, self.market, has_stop_times=has_stop_times)
@@ -66,7 +71,7 @@ class RentedNight:
 
     def rent(self, dollars, *settings, environment=API_KEY):
         """Type the command, with a file that has these further settings. Returns when the node is starting."""
-        content = {"rental": dict(RENTAL), "node": {"node_id": OWNER, "port": self.cluster.ports[OWNER]}}
+        content = {"rental": dict(self._rental), "node": {"node_id": OWNER, "port": self.cluster.ports[OWNER]}}
         for key, value in map(parse_override, (*self.cluster.settings, COMPUTES, *settings)):
             section, _, name = key.partition(".")
             content.setdefault(section, {})[name] = value

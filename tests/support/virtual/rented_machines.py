@@ -5,9 +5,10 @@ from dataclasses import dataclass
 from math import inf
 
 from managers.machine.gpu_probe import Gpu, GpuSnapshot
-from managers.rental.provider import ProviderError
+from managers.rental.provider import SSH_PORT, ProviderError
 from managers.rental.traffic_costs import GB, HOUR_S, INSTALL_GB, TrafficCounters
 from p2p.rental import own_machine
+from p2p.rental.launch_spec import TUNNEL, TUNNEL_HOST, TUNNEL_PORT
 from ringrift_core.errors import RingriftError
 from tests.clouds.account import Account
 from tests.clouds.market import MarketError, RentedMachine
@@ -16,6 +17,7 @@ from tests.support.nodes.process_cluster import COMPUTES, WAIT_S
 from tests.support.virtual.clock import rebind
 from tests.support.virtual.cluster import OUTSIDE
 from tests.support.virtual.rental import connect_provider
+from tests.support.virtual.ssh_server import serve_ssh
 
 CORES = 4  # enough to train while it plays; each further one costs a selfplay process
 GPU_BYTES = 24 << 30
@@ -34,6 +36,7 @@ class Container:
     ended_at: float | None = None
     deadline: float = 0.0  # of its watchdog
     restart_at: float = inf  # of its node
+    ssh_server: object = None  # a virtual process, if the machine has a tunnel
 
 
 class NodeAccount(Account):
@@ -80,6 +83,8 @@ class RentedMachines:
         self._updated_at = self.cluster.scheduler.now
         for name in self.running:
             self._restart_after_exit(name)
+            if (server := self.containers[name].ssh_server) is not None and server.is_closed():
+                self.restart_ssh_server(name)
             if self.containers[name].machine in computing:
                 self._transfer(name, transferred_bytes, transferred_bytes)
             else:
@@ -91,6 +96,21 @@ class RentedMachines:
     def restart_node(self, name):
         self.containers[name].restart_at = inf
         self.cluster.start(name, (), COMPUTES, "node.spot=true", environment=self.containers[name].environment)
+
+    def restart_ssh_server(self, name):
+        """Start the SSH server of a machine with a tunnel, behind a new mapped port."""
+        container = self.containers[name]
+        if container.ssh_server is not None and not container.ssh_server.is_closed():
+            container.ssh_server.kill()
+        port = self._reserve_port(name)
+        tunnel_port = int(container.environment[TUNNEL].rpartition(":")[2])
+        container.machine.addresses = {SSH_PORT: f"127.0.0.1:{port}"}
+        container.ssh_server = self.cluster.scheduler.spawn(name, serve_ssh(container.environment, port, tunnel_port))
+
+    def _reserve_port(self, name):
+        port = self.cluster.choose_port()
+        self.cluster.scheduler.network.listeners[port] = name
+        return port
 
     def committed_dollars(self):
         """What the running machines would cost from now on if nobody renewed their deadlines."""
@@ -122,6 +142,10 @@ class RentedMachines:
         watchdog = _watchdog_name(name)
         cluster.scheduler.clocks[watchdog] = cluster.scheduler.clocks[name]
         cluster.scheduler.spawn(watchdog, self._watch(self.containers[name], deadline_file))
+        if TUNNEL in environment:
+            entrance = f"{TUNNEL_HOST}:{self._reserve_port(name)}"
+            environment[TUNNEL] = environment[TUNNEL].replace(f"{TUNNEL_HOST}:{TUNNEL_PORT}", entrance)
+            self.restart_ssh_server(name)
         self.restart_node(name)
 
     def _end_container(self, name):

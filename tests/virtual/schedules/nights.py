@@ -23,6 +23,7 @@ FAULTS = {
     "lose_key": 1, "fail_provider_calls": 1, "lose_machine": 1, "lie": 3, "withdraw": 1,
     "crash_after_order": 2, "lose_order_response": 1, "crash_near_the_end": 1,
 }  # fmt: skip
+TUNNEL_FAULTS = {"change_network": 2, "change_mapped_port": 1}  # the owners of odd seeds are behind NAT
 OTHER_ACTIONS = {"repair": 9}
 GAPS_S = {1.0: 20, 10.0: 35, 30.0: 35, 90.0: 8, 240.0: 2}  # weights; up to more than `rental.lost_minutes`
 FAULTS_S = 540.0
@@ -42,10 +43,12 @@ def gain_except_with_four_players(net):
 
 class NightSchedule(Schedule):
     def __init__(self, cluster, seed):
-        super().__init__(cluster, seed, FAULTS, OTHER_ACTIONS)
+        is_behind_nat = seed % 2 == 1
+        super().__init__(cluster, seed, FAULTS | TUNNEL_FAULTS if is_behind_nat else FAULTS, OTHER_ACTIONS)
         rng = self.rng
         curve = LearningCurve(gain_except_with_four_players)
-        self.night = RentedNight(cluster, curve, seed, has_stop_times=rng.random() < 0.3)
+        has_stop_times = rng.random() < 0.3
+        self.night = RentedNight(cluster, curve, seed, has_stop_times=has_stop_times, is_behind_nat=is_behind_nat)
         self.budget = 50 if rng.random() < 0.5 else round(rng.uniform(*SMALL_BUDGET_DOLLARS), 2)
         self.settings = (
             rng.choice((COMPUTES, "node.disable_local_tasks=true")),
@@ -133,6 +136,17 @@ class NightSchedule(Schedule):
             self._environment = API_KEY
         self.cluster.machines[name].free_bytes = FREE_BYTES
         super().repair(name)
+
+    # ---- faults of tunnels ----
+
+    def change_network(self, _name):
+        self.faulty.add(OWNER)
+        self.cluster.change_address(OWNER)
+
+    def change_mapped_port(self, name):
+        if name != OWNER:
+            self.faulty.add(name)
+            self.night.machines.restart_ssh_server(name)
 
     # ---- faults of the provider ----
 

@@ -7,7 +7,7 @@ import pytest
 from managers.rental.view_builder import RenterObservations
 from managers.state.commands import Drain, InitClusterId, SetVoters, TakeRole
 from managers.state.records.members import RENTER
-from p2p.rental.cluster_access import ORDER_S, LiveClusterAdapter
+from p2p.rental.cluster_access import ORDER_S, LiveClusterAdapter, choose_join_route
 from p2p.rental.source_package import SourcePackage
 from p2p.transport.client.errors import RequestError
 from ringrift_core.config.schema import Settings
@@ -84,3 +84,17 @@ async def test_removing_a_node_twice_is_not_an_error():
 def test_the_view_includes_the_observations_of_the_node():
     _, adapter = build_adapter(observe=lambda: RenterObservations(withdrawn={GUEST}))
     assert adapter.view().nodes[GUEST].is_withdrawn
+
+
+@pytest.mark.parametrize(
+    ("own", "voter", "source", "uses_tunnels"),
+    [
+        (["owner.example:8770"], "owner.example:8770", None, False),
+        (["laptop:8770"], "server.example:8770", "https://example.org/a.tar", False),
+        (["laptop:8770"], "server.example:8770", None, True),
+        (["laptop:8770"], "laptop:8770", "https://example.org/a.tar", True),
+        ([], "server.example:8770", None, False),
+    ],
+)
+def test_tunnels_are_used_only_for_lack_of_an_address(own, voter, source, uses_tunnels):
+    assert choose_join_route(own, [voter], ["https://api.example"], source).uses_tunnels == uses_tunnels

@@ -16,6 +16,7 @@ from managers.runtime.duties import DutyRegistry
 from managers.state.commands import InitClusterId, Join, SetVoters, TakeRole
 from managers.state.exclusive_role import LEASE_S
 from managers.state.records.members import RENTER
+from p2p.auth.node_key import NodeKey
 from p2p.auth.token_credentials import SecretToken
 from p2p.rental import service as service_module
 from p2p.rental.cluster_access import LiveClusterAdapter, is_reachable_from_provider
@@ -24,6 +25,7 @@ from p2p.rental.ledger_file import LedgerFile
 from p2p.rental.service import RentalService
 from p2p.rental.source_package import SourcePackage
 from p2p.rental.stopped_node import save_plan_for_next_start
+from p2p.rental.tunnels import SshTunnels
 from p2p.transport.client.errors import RequestError
 from p2p.transport.client.signed_calls import CallError
 from ringrift_core.config.node_section import NodeSettings
@@ -49,6 +51,10 @@ RENTAL = RentalSettings(
 )
 
 
+def build_tunnels(node):
+    return SshTunnels(node, NodeKey(bytes(32)), lambda: None)
+
+
 class Nodes:
     """Nodes of one cluster that have keys, and can ask each other for their ledgers."""
 
@@ -62,7 +68,7 @@ class Nodes:
     async def start(self, name: str, session: int = 1, rental=RENTAL, keys=KEYS) -> RentalService:
         folder = SimpleNamespace(rental=self.folder / f"{name}.json")
         node = StubNode(self.cluster, name, session, settings=Settings(rental=rental), folder=folder)
-        self.running[name] = renting = RentalService(node, None, keys, self)
+        self.running[name] = renting = RentalService(node, None, keys, self, build_tunnels(name))
         await renting.__aenter__()
         return renting
 
@@ -234,7 +240,7 @@ def test_rented_machines_get_only_addresses_that_they_may_reach(address: str, re
     ("voter", "own", "settings", "obstacle"),
     [
         ("192.168.1.7:8770", "192.168.1.7:8770", {}, "no rented machine could reach this cluster at 192.168.1.7:8770"),
-        ("8.8.4.4:8770", "192.168.1.7:8770", {}, "rented machines could not download RingRift from this node"),
+        ("8.8.4.4:8770", "192.168.1.7:8770", {}, ""),
         ("8.8.4.4:8770", "192.168.1.7:8770", {"rental": RentalSettings(source="https://example.org/a.tar")}, ""),
         ("8.8.4.4:8770", "8.8.4.4:8770", {"node": NodeSettings(tls_cert="a", tls_key="b")}, ""),
         ("8.8.4.4:8770", "8.8.4.4:8770", {}, ""),
@@ -289,7 +295,7 @@ class Owner:
             status=SimpleNamespace(gpu_efficiency=None),
             membership=SimpleNamespace(reliability=SimpleNamespace(not_rented=frozenset())),
         )
-        self.service = await RentalService(self.node, self, keys, self.peers).__aenter__()
+        self.service = await RentalService(self.node, self, keys, self.peers, build_tunnels("a")).__aenter__()
         return self.service
 
     @asynccontextmanager
