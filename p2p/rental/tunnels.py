@@ -47,7 +47,7 @@ class SshTunnels:
     """The tunnels of one node."""
 
     def __init__(self, node: str, key: NodeKey, get_serve: Callable[[], Serve | None]) -> None:
-        """`get_serve` returns what passes connections to the node's HTTP server, or None while its port is closed."""
+        """`get_serve` returns what passes connections to the node's HTTP server, or None if it has no port."""
         self._node = node
         self._key = key
         self._get_serve = get_serve
@@ -76,33 +76,35 @@ class SshTunnels:
                 await wait_for_tick(POLL_S)
 
     async def _keep_open(self, machine: str, address: str) -> None:
-        while True:
-            try:
-                reason = await self._forward_until_closed(machine, address)
-            except (OSError, ValueError, OverflowError, asyncssh.Error, asyncssh.ChannelListenError) as error:
-                reason = _describe_error(error)
-            problem = one_line(f"{address}: {reason}")
-            if problem != self.errors.get(machine):
-                logger.info("no tunnel to %s at %s", machine, problem)
-            self.errors[machine] = problem
-            await asyncio.sleep(RETRY_S)
-
-    async def _forward_until_closed(self, machine: str, address: str) -> str:
-        """Open a tunnel, and return why it has ended."""
         serve = self._get_serve()
         if serve is None:
-            return "this node could not open its own port (node.port)"
+            self._record_error(machine, "this node could not open its own port (node.port)")
+            return
 
         loop = asyncio.get_running_loop()
-        listener = await loop.create_server(partial(_HandOver, serve, machine), TUNNEL_HOST, 0)
-        async with listener, self._connect(machine, address) as connection:
+        async with await loop.create_server(partial(_HandOver, serve, machine), TUNNEL_HOST, 0) as listener:
             local_port = listener.sockets[0].getsockname()[1]
+            while True:
+                try:
+                    await self._forward_until_closed(machine, address, local_port)
+                except (OSError, ValueError, OverflowError, asyncssh.Error, asyncssh.ChannelListenError) as error:
+                    self._record_error(machine, f"{address}: {_describe_error(error)}")
+                else:
+                    self._record_error(machine, f"{address}: the connection was lost")
+                await asyncio.sleep(RETRY_S)
+
+    async def _forward_until_closed(self, machine: str, address: str, local_port: int) -> None:
+        async with self._connect(machine, address) as connection:
             async with asyncio.timeout(CONNECT_S):
                 await connection.forward_remote_port(TUNNEL_HOST, TUNNEL_PORT, TUNNEL_HOST, local_port)
             logger.info("opened the tunnel to %s at %s", machine, address)
             self.errors[machine] = ""
             await connection.wait_closed()
-        return "the connection was lost"
+
+    def _record_error(self, machine: str, error: str) -> None:
+        if one_line(error) != self.errors.get(machine):
+            self.errors[machine] = one_line(error)
+            logger.info("no tunnel to %s: %s", machine, self.errors[machine])
 
     def _connect(self, machine: str, address: str) -> AbstractAsyncContextManager[asyncssh.SSHClientConnection]:
         host, _, port = address.rpartition(":")

@@ -70,7 +70,9 @@ def make_offline_debian(folder):
     shutil.copy(ROOT / "constraints.txt", root)
     (root / "ringrift.tar.gz").write_bytes(build_source_package().archive)
     variables = {name: value for name, value in copy_environment().items() if name.startswith(("PIP_", "SSL_"))}
-    subprocess.run(["chroot", root, "sh", "-ec", DOWNLOAD], env=variables | {"PATH": SYSTEM_PATH}, check=True)
+    subprocess.run(
+        ["chroot", root, "sh", "-ec", DOWNLOAD], env=variables | {"PATH": SYSTEM_PATH, "PIP_FIND_LINKS": ""}, check=True
+    )
     return root
 
 

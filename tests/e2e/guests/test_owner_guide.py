@@ -1,6 +1,7 @@
 """Runs the commands of docs/guide/stronger-players.md with real nodes and a fake Vast.ai on loopback.
 
-No node computes, so the champions that are served at the end are still the bundled nets.
+No node computes, so the champions that are served at the end are still the bundled nets. On loopback the
+machines can call the owner; tests/deploy/test_tunnels.py rents from behind NAT.
 """
 
 import asyncio
@@ -39,7 +40,7 @@ def test_the_guide_leads_from_a_budget_to_moves_in_the_web_game(tmp_path, monkey
         async with ComputingMachines(tmp_path, hosts, "vast", SelfEndingHosts()) as cloud:
             cloud.program = (*PROGRAM, "run-node")
             use_loopback(cloud, monkeypatch)
-            commands = read_commands(cloud, monkeypatch)
+            commands = read_commands(monkeypatch)
             await asyncio.to_thread(follow_guide, commands, cloud)
 
     monkeypatch.chdir(tmp_path)
@@ -60,34 +61,29 @@ def use_loopback(cloud, monkeypatch):
     monkeypatch.delenv("RUNPOD_API_KEY", raising=False)
 
 
-def read_commands(cloud, monkeypatch):
+def read_commands(monkeypatch):
     """Set the variables that the guide exports, and return the arguments of its `ringrift` commands."""
     lines = re.findall(r"(?m)^ {4}(\S.*)", GUIDE.read_text("utf-8"))
     assert lines[: len(INSTALLATION)] == INSTALLATION
-    placeholders = {"...": KEY, "gpu.example.org:8770": f"127.0.0.1:{cloud.places.owner['port']}"}
     commands = []
     for line in lines[len(INSTALLATION) :]:
         program, *arguments = shlex.split(line, comments=True)
         if program == "export":
-            name, placeholder = arguments[0].split("=")
-            monkeypatch.setenv(name, placeholders[placeholder])
+            monkeypatch.setenv(arguments[0].removesuffix("=..."), KEY)
         else:
             assert program == "ringrift"
             assert str(DATA) in arguments, "without the folder, a command would call the default port"
             commands.append(arguments)
-
-    # Rented machines inherit this environment, but must not advertise the owner's address.
-    cloud.places.environment = {"RINGRIFT_P2P_ADVERTISE": ""}
     return commands
 
 
 def follow_guide(commands, cloud):
     market = cloud.market
-    dry_run, trial, rent, status, report, add_budget, end_all, backup, serve = commands
+    rent, status, report, add_budget, end_all, backup, serve = commands
 
-    assert "blocked:" not in run_command(dry_run)
+    assert "blocked:" not in run_command([*rent, "--dry-run"])
     assert not market.every
-    assert "destroyed itself" in run_command(trial)
+    assert "destroyed itself" in run_command(["rent", "--trial", "--data-dir", str(DATA)])
     assert not market.existing()
 
     cloud.starts_nodes = False  # The trial has shown that machines join, and their nodes cost CPU time.

@@ -93,7 +93,7 @@ def test_the_dry_run_lists_everything_that_stops_the_real_command(rent, monkeypa
         blockers = rent.forecast(*PRIVATE)["blockers"]
         result = rent("--budget", 50, *PRIVATE)
     assert (result.returncode, rent.started_with) == (2, None)
-    for remedy, blocker in zip(("VAST_API_KEY", "--advertise", "node.port", "paused_games"), blockers, strict=True):
+    for remedy, blocker in zip(("VAST_API_KEY", "node.port", "paused_games"), blockers, strict=True):
         assert remedy in blocker
         assert blocker in result.stderr
 

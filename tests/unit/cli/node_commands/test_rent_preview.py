@@ -18,7 +18,7 @@ from managers.rental.cost_report import (
 from managers.rental.ledger import RentalEndCause
 from managers.rental.ledger_storage import write_ledger
 from managers.rental.provider import ProviderError
-from managers.state.commands import HaltAll
+from managers.state.commands import HaltAll, SetVoters
 from p2p.cli.node_commands.rent_preview import HALTED
 from p2p.cli.node_commands.rent_trial import POLL_S
 from ringrift_core.errors import StorageError
@@ -191,11 +191,23 @@ def test_a_missing_source_low_memory_and_a_halt_all_block_a_start(rent, stub, st
     assert others == ["too little memory", HALTED]
 
 
-def test_machines_may_join_through_another_voter(rent, stub):
-    options = "--budget 50 --advertise 192.168.1.7:8770"  # only named; no node starts
-    assert "forward port 8770" in read_forecast(rent, options).blockers[0]
+def test_the_preview_says_how_the_machines_are_reached(rent):
+    def read_access(address):  # only named; no node starts
+        return " ".join(rent(f"--budget 50 --dry-run --advertise {address}").stdout.partition("access:")[2].split())
+
+    assert read_access("192.168.1.7:8770").startswith("your node calls the machines over SSH")
+    assert read_access("gpu.example.org:8770").startswith("the machines call gpu.example.org:8770,")
+
+
+def test_a_node_without_a_vote_needs_a_voter_that_machines_can_reach(rent, stub, stopped_cluster):
+    for name in "avw":
+        stopped_cluster.join(name, addresses=("192.168.1.7:8770",))
+    stopped_cluster.do(SetVoters(voters=("v", "w")))
+    options = "--budget 50 --advertise 192.168.1.7:8770"
+    settings = {"node": {"node_id": "a"}}
+    assert "rent on a voter" in read_forecast(rent, options, settings).blockers[0]
     stub(f"{PREVIEW}.list_voter_contacts", [SimpleNamespace(address=f"127.0.0.1:{port}") for port in (1, 2)])
-    assert read_forecast(rent, options).blockers == []
+    assert read_forecast(rent, options, settings).blockers == []
 
 
 def test_the_files_games_win_unless_an_admin_has_set_others(rent, stopped_cluster):

@@ -7,7 +7,7 @@ import pytest
 from managers.rental.provider import OfferHardware, OfferSearchCriteria, meets_requirements
 from tests.unit.managers.rental.ledger_records import build_offer
 
-FOUR_GPUS = OfferSearchCriteria(gpus=4, disk_gb=50, cores_min=16)
+FOUR_GPUS = OfferSearchCriteria(gpus=4, disk_gb=50, cores_min=16, mapped_ports_min=3)
 SMALLEST = OfferHardware(
     compute_capability=7.5,
     gpu_memory_gb=7.5,
@@ -16,6 +16,7 @@ SMALLEST = OfferHardware(
     download_mbit=100,
     upload_mbit=100,
     reliability=0.9,
+    mapped_ports=3,
 )
 
 

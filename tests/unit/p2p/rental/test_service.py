@@ -426,7 +426,8 @@ async def test_a_start_budget_is_not_granted_again_after_the_ledger_was_damaged(
 @threadless
 async def test_a_node_without_keys_neither_rents_nor_serves_a_package(owner):
     service = await owner.start(StorageError("damaged"), keys={}, source=None)
-    assert (service.services, service.package, service.ledger.end_all_at) == ((), None, 0)
+    assert [part.name for part in service.services] == ["RENTAL_TUNNELS"]
+    assert (service.package, service.ledger.end_all_at) == (None, 0)
     assert service.cost_report().join_problem == ""
     with pytest.raises(RequestError, match="no provider API key"):
         await owner.call("POST /admin/budget", build_request())
@@ -511,7 +512,7 @@ async def test_machines_are_named_after_their_cluster(owner):
 @threadless
 async def test_a_long_pause_between_checks_is_not_a_stall(owner):
     service = await owner.start(check_seconds=7200)
-    assert max(part.progress_s for part in service.services) > 7200
+    assert max(part.progress_s or 0 for part in service.services) > 7200
 
 
 @threadless

@@ -88,6 +88,17 @@ def test_states_have_words_of_their_own(word, status):
     assert listed((MACHINES, 200, {"pods": [{"id": "p1", "status": word}]}))[0].status == status
 
 
+def test_expired_ports_are_read_again_once():
+    unmapped = {**POD, "runtime": {"ports": []}}
+    listing = (MACHINES, 200, {"pods": [POD]})
+    provider, _ = runpod(listing, (MACHINE, 200, unmapped), listing, (MACHINE, 200, SHOWN), listing)
+    assert asyncio.run(provider.list_machines())[0].addresses == {}
+    provider.expire_addresses("p1")
+    provider.expire_addresses("a machine that is gone")
+    for _ in range(2):
+        assert asyncio.run(provider.list_machines())[0].addresses == {8770: "198.51.100.7:40076"}
+
+
 def test_a_terminated_machine_exists_no_more():
     assert listed((MACHINES, 200, {"pods": [{**POD, "status": "TERMINATED"}]})) == []
 
@@ -204,6 +215,7 @@ def test_there_is_an_offer_for_each_data_center_with_enough_gpus():
     assert offers(gpus=2, dollars_per_hour_max=2.0) == [(secure, 1.41, f"EU-RO-1 {GPU}")]
     assert offers(dollars_per_hour_max=0.5) == [community]
     assert offers(spot=True) == []
+    assert offers(mapped_ports_min=1) == [(secure, 0.71, f"EU-RO-1 {GPU}")]
 
 
 @pytest.mark.parametrize(("cores_min", "cores"), [(0, 8), (12, 12)])

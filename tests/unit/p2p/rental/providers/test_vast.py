@@ -18,7 +18,7 @@ from managers.rental.provider import (
     ProviderError,
 )
 from managers.rental.traffic_costs import TrafficPrice
-from p2p.rental.launch_spec import CUDA_MIN
+from p2p.rental.launch_spec import CUDA_MIN, TunnelOrder, build_launch_spec
 from p2p.rental.providers.vast import (
     DESTROY,
     DESTROY_BATCH,
@@ -26,8 +26,10 @@ from p2p.rental.providers.vast import (
     MACHINES,
     OFFERS,
     RENT,
+    START_CHARS_MAX,
     UNKNOWN_DOLLARS_PER_GB,
     VastProvider,
+    _build_start_script,
 )
 from tests.unit.p2p.rental.providers.scripted_calls import ScriptedCalls
 
@@ -187,6 +189,11 @@ def test_a_machine_that_a_refused_order_leaves_is_destroyed():
         with pytest.raises(ProviderError, match="machine 99 was left behind") as error:
             rent(refusal, (DESTROY, status, b""), offer=BID)
         assert type(error.value) is ProviderError  # there is a machine, to be found by its name
+
+
+def test_the_longest_start_script_fits():
+    order = build_launch_spec("rr-1", "token", "source", image="own", tunnel=TunnelOrder("a", "public", "private"))
+    assert len(_build_start_script(order)) <= START_CHARS_MAX
 
 
 def test_a_start_script_that_is_too_long_is_not_sent():
