@@ -46,6 +46,7 @@ from ringrift_core.search.kernels import (  # noqa: F401
     tree_simulations,
     turn_solver,
     winning_decisions,
+    winning_steps,
 )
 from ringrift_core.selfplay.kernels import replay  # noqa: F401
 
@@ -68,7 +69,7 @@ REPLAY = (
     ("apply_decision", "begin_game", "claim_cells", "hash_state", "ranking"),
 )
 """Entries that replay a game for people to watch. One group per process."""
-SEARCH = ("mark_winning_decisions", "solve_turns", "collect_leaves", "feed_leaves", "read_results")
+SEARCH = ("mark_winning_decisions", "solve_turns", "find_winning_step", "collect_leaves", "feed_leaves", "read_results")
 """About half of the remaining work; the second process compiles these entries, and the first one all others."""
 GC_THRESHOLD = 100_000  # allocations between garbage collections; at Python's 700 they slow the compiler down
 NICE_LOWEST = 19  # niceness: the lowest priority

@@ -182,7 +182,7 @@ def _build_analysis(
     best_branch = branches.get(best)
     return PositionAnalysis(
         values=roots.values[slot].tolist() if best_branch is None else best_branch.values,
-        line=[best] if best_branch is None else extend_winning_line(position.to_batch(), best_branch),
+        line=[best] if best_branch is None else extend_winning_line(position.board, position.state, best_branch),
         priors=dict(zip(ids, search.prior(slot).tolist(), strict=True)),
         chances={decision: branch.values[position.agent_to_move - 1] for decision, branch in branches.items()},
     )

@@ -47,7 +47,7 @@ def solve_positions(
         raise InvalidArgumentError(f"the solver needs states of the given game, and an effort from 1 to {EFFORT_MAX}")
     verdicts = np.zeros(len(states), np.int8)
     rows = jit.as_kernel_arg(np.array(states, np.int16, order="C"))
-    arrays = _get_thread_solver(board, players, effort)
+    arrays = get_thread_solver(board, players, effort)
     solve_turns(jit.as_kernel_arg(board.flat), rows, arrays, effort, jit.as_kernel_arg(verdicts))
     return verdicts
 
@@ -74,7 +74,7 @@ def allocate_solver(board: Board, players: int, effort_max: int) -> SolverArrays
     return SolverArrays(**{name: jit.as_kernel_arg(array) for name, array in arrays.items()})
 
 
-def _get_thread_solver(board: Board, players: int, effort: int) -> SolverArrays:
+def get_thread_solver(board: Board, players: int, effort: int) -> SolverArrays:
     """Return this thread's arrays for a game; allocating them takes longer than solving most positions."""
     if effort > KEPT_EFFORT_MAX:
         return allocate_solver(board, players, effort)

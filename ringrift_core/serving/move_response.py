@@ -11,7 +11,7 @@ from typing import Any
 
 import numpy as np
 
-from ringrift_core.game import Game, GameBatch
+from ringrift_core.game import Game
 from ringrift_core.game.batch import RaggedIds
 from ringrift_core.game.ply_descriptions import describe_ply, describe_victory, turn_prompt
 from ringrift_core.game.rules import array_layout as at
@@ -157,7 +157,7 @@ def _build_considered_ply(
     """Describe a root decision as a ply with its expected line. For the chosen ply, pass the game after it."""
     branch = result.branches.get(decision)
     game = copy_without_history(start)
-    line = [decision] if branch is None else extend_winning_line(GameBatch.of(start, 1), branch)
+    line = [decision] if branch is None else extend_winning_line(start.board, start.row, branch)
     for action_id in line:
         game.advance()
         game.decide_legal(action_id)

@@ -2,7 +2,6 @@
 
 import pytest
 
-from ringrift_core.game import GameBatch
 from ringrift_core.play.winning_line import extend_winning_line
 from ringrift_core.search.principal_variation import RootBranch
 from tests.support.builders.positions import position
@@ -12,7 +11,7 @@ from tests.support.builders.positions import position
 def test_a_line_is_completed_only_if_the_win_is_proven(chance, is_over):
     """Seat 1 has to place its last ring and then land on the marker."""
     game = position("hex8_2p", {"3,1": "2"}, {"1,0": 2}, hands=[1, 0])
-    for decision in extend_winning_line(GameBatch.of(game), RootBranch(1, [chance, 1 - chance], [])):
+    for decision in extend_winning_line(game.board, game.row, RootBranch(1, [chance, 1 - chance], [])):
         game.decide(decision)
         game.advance()
     assert game.over == is_over
