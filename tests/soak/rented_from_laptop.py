@@ -85,6 +85,7 @@ class LaptopRun:
         self.process = self.owner.start("--budget", "12")
         self.began = time.monotonic()
         self.game = {}
+        self.working = {}  # the kind of job, by node
         self.conditions = set()
 
     @property
@@ -96,6 +97,7 @@ class LaptopRun:
         while True:
             status = await request_json(self.owner.folder, "GET", "/status")
             (self.game,) = status["games"]
+            self.working = {job["node"]: job["kind"] for job in status["jobs"] if job["status"] == "running"}
             self.conditions |= {condition["type"] for condition in status["conditions"]}
             if condition():
                 break
@@ -124,8 +126,11 @@ class LaptopRun:
 
     async def run(self, *, is_short):
         await self.owner.until(lambda _costs: True)
-        await self.wait_for("two machines are playing", lambda: sum(map(bool, self.cloud.count_played())) >= 2)
+        await self.wait_for("two machines are working", lambda: len(self.working) == 2)
+        await self.wait_for("games are being played", lambda: "selfplay" in self.working.values())
+        played_before = sum(self.cloud.count_played())
         reconnect_s = await self.change_network(0 if is_short else CUT_S)
+        played_during_cut = sum(self.cloud.count_played()) - played_before
         if not is_short:
             await self.wait_for("the proof has passed", lambda: self.ledger.proofs["vast"].has_passed)
             await self.wait_for("there is a champion", lambda: self.game["champion"])
@@ -141,6 +146,7 @@ class LaptopRun:
             "minutes": round(seconds / 60, 1),
             "reconnect_s": round(reconnect_s),
             "games_played": played,
+            "games_played_without_tunnels": played_during_cut,
             "counted_share": round(self.game["games"] / sum(played), 4),
             "machines_left": len(self.cloud.market.existing()),
             "billed_dollars": round(self.cloud.market.dollars(), 3),

@@ -29,4 +29,7 @@ class GameLoggingLoader(SourceFileLoader):
         module.ShardWriter.add = log_and_add
 
 
-sys.meta_path.insert(0, GameLoggingLoader)
+if {"ringrift_core.jobs", "managers.jobs.fork_server"} & set(sys.orig_argv):
+    import ringrift_core  # noqa: F401 - it installs a finder of its own, which must come second
+
+    sys.meta_path.insert(0, GameLoggingLoader)
