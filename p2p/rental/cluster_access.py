@@ -26,7 +26,10 @@ from p2p.rental.source_package import SourcePackage
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.errors import RingriftError
 
-LOCAL_ENDINGS = (".local", ".lan", ".localdomain", ".home", ".home.arpa", ".internal", ".corp", ".ts.net")
+LOCAL_ENDINGS = (
+    ".local", ".lan", ".localdomain", ".home", ".home.arpa", ".internal", ".corp", ".ts.net",
+    ".fritz.box", ".speedport.ip", ".attlocal.net",  # of common home routers
+)  # fmt: skip
 ORDER_S = 180.0  # 120 s for an order (providers/api_client.py), and 60 s by which the clocks of two nodes may differ
 CONTACTS_MAX = 3  # most addresses in a join token
 ADVERTISE = "rent on a voter that has a port (`ringrift voters`), or give one a public address with --advertise"
@@ -97,7 +100,9 @@ class LiveClusterAdapter:
     def join_route(self) -> JoinRoute:
         """How new machines reach the cluster."""
         voter_addresses = [contact.address for contact in list_voter_contacts(self._node.state)]
-        return choose_join_route(self._own_addresses, voter_addresses, self._apis, self._node.settings.rental.source)
+        settings = self._node.settings
+        route = choose_join_route(self._own_addresses, voter_addresses, self._apis, settings.rental.source)
+        return route if settings.node.port else JoinRoute(addresses=route.addresses)  # a tunnel leads to that port
 
     @property
     def package_download_url(self) -> str:
@@ -147,8 +152,7 @@ def choose_join_route(
     """Let machines call the cluster if they can reach a voter and a `source` of RingRift, and use tunnels otherwise."""
     addresses = tuple(address for address in voter_addresses if is_reachable_from_provider(address, apis))
     can_download = source is not None or any(is_reachable_from_provider(address, apis) for address in own_addresses)
-    has_port = bool(own_addresses)
-    return JoinRoute(addresses=addresses, uses_tunnels=has_port and not (addresses and can_download))
+    return JoinRoute(addresses=addresses, uses_tunnels=not (addresses and can_download))
 
 
 def describe_unreachable(addresses: Collection[str]) -> str:

@@ -25,8 +25,9 @@ TUNNEL = "RENTAL_TUNNEL"  # variable: NODE@HOST:PORT, the node that a tunnel lea
 TUNNEL_HOST = "127.0.0.1"
 TUNNEL_PORT = 8771
 TUNNEL_ADDRESS = f"{TUNNEL_HOST}:{TUNNEL_PORT}"
-# Both ends give up a silent connection after this many keepalives. Until the server does, it holds the tunnel's port.
-KEEPALIVE_S = 10
+# Both ends give up a silent connection after this many keepalives. Until the server does, it holds the tunnel's port,
+# and it takes up to twice as long while the node keeps connecting there.
+KEEPALIVE_S = 5
 KEEPALIVES_MAX = 3
 
 SCRIPT_PREFIX = f"""#!/bin/sh

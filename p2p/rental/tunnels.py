@@ -67,8 +67,9 @@ class SshTunnels:
             while True:
                 addresses = list_addresses()
                 for machine, tunnel in list(self._tunnels.items()):
-                    if addresses.get(machine) != tunnel.address:
+                    if addresses.get(machine) != tunnel.address or tunnel.task.done():
                         self._tunnels.pop(machine).task.cancel()
+                    if machine not in addresses:
                         self.errors.pop(machine, None)
                 for machine in addresses.keys() - self._tunnels.keys():
                     task = tasks.create_task(self._keep_open(machine, addresses[machine]))
@@ -81,8 +82,15 @@ class SshTunnels:
             self._record_error(machine, "this node could not open its own port (node.port)")
             return
 
-        loop = asyncio.get_running_loop()
-        async with await loop.create_server(partial(_HandOver, serve, machine), TUNNEL_HOST, 0) as listener:
+        try:
+            listener = await asyncio.get_running_loop().create_server(
+                partial(_HandOver, serve, machine), TUNNEL_HOST, 0
+            )
+        except OSError as error:
+            self._record_error(machine, f"this node cannot open a local port: {_describe_error(error)}")
+            return
+
+        async with listener:
             local_port = listener.sockets[0].getsockname()[1]
             while True:
                 try:

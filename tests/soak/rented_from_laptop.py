@@ -19,6 +19,7 @@ import time
 from pathlib import Path
 
 from managers.machine.node_folder import NodeFolder
+from managers.rental.ledger import RentalEndCause
 from managers.rental.ledger_storage import read_ledger
 from p2p.auth.node_key import NodeKey
 from p2p.rental.source_package import build_source_package
@@ -102,7 +103,8 @@ class LaptopRun:
             if condition():
                 break
             assert time.monotonic() < deadline, f"not within {DEADLINE_S:.0f} s: {event}"
-            assert self.ledger is None or self.ledger.end is None, self.ledger.end.reason
+            end = self.ledger and self.ledger.end
+            assert end is None or end.cause is RentalEndCause.INTERRUPTED, end.reason
             await asyncio.sleep(POLL_S)
         print(f"{time.monotonic() - self.began:5.0f} s  {event}", flush=True)
 

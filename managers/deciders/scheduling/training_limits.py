@@ -14,7 +14,7 @@ from managers.state.reducers.apply_command import derive_seed
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.settings_sections import MACHINES_MAX
 
-# One GPU in this many may train, which is enough to draw each sample twice if selfplay uses 32 simulations.
+# One GPU in this many may train. Drawing a sample costs less than searching it, so the others keep that one busy.
 GPUS_PER_SHARE = 5
 # One trainer and the most players that were measured to speed it up (docs/design/recipe.md#evidence).
 # The measurement used CPUs; the same ratio is assumed for GPUs.

@@ -7,6 +7,7 @@ import pytest
 from managers.rental.view_builder import RenterObservations
 from managers.state.commands import Drain, InitClusterId, SetVoters, TakeRole
 from managers.state.records.members import RENTER
+from p2p.auth.node_key import decode_base64url
 from p2p.rental.cluster_access import ORDER_S, LiveClusterAdapter, choose_join_route
 from p2p.rental.source_package import SourcePackage
 from p2p.transport.client.errors import RequestError
@@ -20,9 +21,9 @@ PACKAGE = SourcePackage(b"", "0" * 64)
 GUEST = "guest.aaaaaaaa"
 
 
-def build_adapter(package=PACKAGE, admin=None, observe=None):
+def build_adapter(package=PACKAGE, admin=None, observe=None, address="owner.example:8770"):
     cluster = StateBuilder("a")
-    cluster.join(addresses=("owner.example:8770",))
+    cluster.join(addresses=(address,))
     cluster.do(SetVoters(voters=("a",)))
     cluster.do(InitClusterId(cluster_id="0123abcd" * 4))
     cluster.join(GUEST, raft_address="")
@@ -93,8 +94,21 @@ def test_the_view_includes_the_observations_of_the_node():
         (["laptop:8770"], "server.example:8770", "https://example.org/a.tar", False),
         (["laptop:8770"], "server.example:8770", None, True),
         (["laptop:8770"], "laptop:8770", "https://example.org/a.tar", True),
-        ([], "server.example:8770", None, False),
+        ([], "server.example:8770", None, True),  # it has joined from behind NAT
+        (["laptop.fritz.box:8770"], "laptop.fritz.box:8770", None, True),
     ],
 )
 def test_tunnels_are_used_only_for_lack_of_an_address(own, voter, source, uses_tunnels):
     assert choose_join_route(own, [voter], ["https://api.example"], source).uses_tunnels == uses_tunnels
+
+
+@threadless
+async def test_a_node_behind_nat_is_invited_and_downloaded_from_through_its_tunnel():
+    cluster, adapter = build_adapter(address="laptop:8770")
+    _, token = await adapter.create_join_token(600)
+    assert b'"address":"127.0.0.1:8771"' in decode_base64url(token.partition(".")[2])
+    assert adapter.package_download_url.startswith("http://127.0.0.1:8771/package/")
+    assert adapter.view().uses_tunnels
+
+    without_port = StubNode(cluster, settings=Settings(node={"port": 0}))
+    assert "has a port" in LiveClusterAdapter(without_port, None, ["https://api.example"], PACKAGE).find_join_problem()
