@@ -25,10 +25,7 @@ TUNNEL = "RENTAL_TUNNEL"  # variable: NODE@HOST:PORT, the node that a tunnel lea
 TUNNEL_HOST = "127.0.0.1"
 TUNNEL_PORT = 8771
 TUNNEL_ADDRESS = f"{TUNNEL_HOST}:{TUNNEL_PORT}"
-# Both ends give up a silent connection after this many keepalives. Until the server does, it holds the tunnel's port,
-# and it takes up to twice as long while the node keeps connecting there.
-KEEPALIVE_S = 5
-KEEPALIVES_MAX = 3
+SILENCE_S = 20  # both ends give up a connection after this time without a response
 
 SCRIPT_PREFIX = f"""#!/bin/sh
 mkdir -p {HOME}/ringrift && cd {HOME}/ringrift || exit 1
@@ -42,6 +39,8 @@ export {own_machine.DEADLINE_FILE}="$PWD/deadline"
 while :; do env | python3 own_machine.py watch; sleep 1; done &
 """
 # The server allows one key to open one port, and no commands. A provider's own start script may hold apt's lock.
+# A dead connection holds that port until its keepalives fail. Their interval is short, because OpenSSH sends one only
+# after that long without any call to the port.
 TUNNEL_SCRIPT = f"""
 (umask 077 && echo "$RENTAL_SSH_PRIVATE_KEY" | base64 -d > ssh_host_key)
 unset RENTAL_SSH_PRIVATE_KEY
@@ -56,8 +55,8 @@ MaxSessions 0
 AllowTcpForwarding remote
 AllowStreamLocalForwarding no
 PermitListen {TUNNEL_ADDRESS}
-ClientAliveInterval {KEEPALIVE_S}
-ClientAliveCountMax {KEEPALIVES_MAX}
+ClientAliveInterval 1
+ClientAliveCountMax {SILENCE_S}
 PidFile none
 LogLevel ERROR
 END

@@ -24,13 +24,14 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from managers.runtime.every import wait_for_tick
 from managers.state.printable_line import one_line
 from p2p.auth.node_key import NodeKey
-from p2p.rental.launch_spec import KEEPALIVE_S, KEEPALIVES_MAX, TUNNEL_HOST, TUNNEL_PORT, TunnelOrder
+from p2p.rental.launch_spec import SILENCE_S, TUNNEL_HOST, TUNNEL_PORT, TunnelOrder
 from p2p.transport.relay_client import Serve
 from p2p.transport.relay_server import detach_socket
 
 POLL_S = 5.0  # the time between two searches for new machines
 RETRY_S = 5.0  # OpenSSH bans a client that fails to log in more often than this
 CONNECT_S = 20.0
+KEEPALIVE_S = 5
 CLIENT_KEY_PURPOSE = "ringrift-ssh-client/1"
 HOST_KEY_PURPOSE = "ringrift-ssh-host/1"
 
@@ -125,7 +126,7 @@ class SshTunnels:
             preferred_auth="publickey",
             connect_timeout=CONNECT_S,
             keepalive_interval=KEEPALIVE_S,
-            keepalive_count_max=KEEPALIVES_MAX,
+            keepalive_count_max=SILENCE_S // KEEPALIVE_S - 1,
             # The machine belongs to a stranger, so nothing of the user's own SSH setup may apply.
             config=None,
             agent_path=None,

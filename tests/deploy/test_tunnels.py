@@ -11,7 +11,7 @@ from p2p.auth.node_key import load_or_create_key
 from p2p.rental.launch_spec import TUNNEL_ADDRESS
 from p2p.rental.tunnels import SshTunnels
 from tests.soak.harness.laptop import LAPTOP, LAPTOP_ADDRESS, MAPPED_PORTS, LaptopNetwork, TunnelledMachines
-from tests.soak.servers import HOSTS, require_hosts
+from tests.soak.servers import HOSTS, hosts, require_hosts
 from tests.support.system.certificates import write_certificate
 from tests.support.system.waiting import DEADLINE_S, wait_until
 
@@ -26,6 +26,21 @@ for method, path in json.load(sys.stdin):
     responses[f"{method} {path}"] = response.status, response.read().decode() if response.status >= 400 else ""
     connection.close()
 json.dump(responses, sys.stdout)
+"""
+# While calls keep arriving at a dead tunnel, OpenSSH sends keepalives only in the pauses between them.
+CALL_UNTIL_ALIVE = f"""
+import http.client, ssl, time
+context = ssl._create_unverified_context()
+while True:
+    try:
+        connection = http.client.HTTPSConnection("{TUNNEL_ADDRESS}", timeout=3, context=context)
+        connection.request("GET", "/livez")
+        print(connection.getresponse().status)
+        break
+    except ConnectionError:
+        time.sleep(1)
+    except OSError:
+        pass
 """
 
 
@@ -53,7 +68,7 @@ def run_ssh(network, cloud, *arguments):
     return run_on(network, LAPTOP, "ssh", *login, "root@h0", *arguments, stdin=subprocess.DEVNULL)
 
 
-def test_a_machine_joins_through_its_tunnel_and_has_the_rights_of_a_stranger(tmp_path):
+def test_a_machine_joins_through_its_tunnel_with_the_rights_of_a_stranger_and_follows_a_change_of_address(tmp_path):
     async def run(network):
         async with TunnelledMachines(tmp_path, network) as cloud:
             owner = cloud.create_owner(budget_dollars=5.0, max_nodes=1)
@@ -63,6 +78,8 @@ def test_a_machine_joins_through_its_tunnel_and_has_the_rights_of_a_stranger(tmp
             await asyncio.to_thread(wait_until, lambda: "has joined" in owner.log.read_text(), owner.log.read_text)
             assert "your node calls the machines over SSH" in owner.log.read_text()
             await asyncio.to_thread(check_rights, network, cloud)
+            hosts(network.net, "move", LAPTOP)
+            assert (await asyncio.to_thread(run_on, network, "h0", sys.executable, "-c", CALL_UNTIL_ALIVE)).stdout
 
     def check_rights(network, cloud):
         from_internet = call_routes(network, "h0", f"{LAPTOP_ADDRESS}:{OPEN_PORT}", ROUTES)

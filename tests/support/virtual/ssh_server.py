@@ -5,7 +5,7 @@ import base64
 
 import asyncssh
 
-from p2p.rental.launch_spec import KEEPALIVE_S, KEEPALIVES_MAX
+from p2p.rental.launch_spec import SILENCE_S
 
 asyncssh.set_log_level("WARNING")  # as in a node's log
 
@@ -34,8 +34,8 @@ async def serve_ssh(environment, port, tunnel_port):
         server_factory=lambda: TunnelServer(tunnel_port),
         server_host_keys=[asyncssh.import_private_key(base64.b64decode(environment["RENTAL_SSH_PRIVATE_KEY"]))],
         authorized_client_keys=asyncssh.import_authorized_keys(f"ssh-ed25519 {environment['RENTAL_SSH_CLIENT_KEY']}"),
-        keepalive_interval=KEEPALIVE_S,
-        keepalive_count_max=KEEPALIVES_MAX,
+        keepalive_interval=SILENCE_S / 2,
+        keepalive_count_max=2,
         gss_host=None,
         x509_trusted_certs=None,
     ):
