@@ -174,7 +174,7 @@ async def fail_trial(folder, variable, key, cause):
     with LaptopNetwork(6) as network:
         async with TunnelledMachines(folder, network) as cloud:
             cloud.variables = {variable: key}
-            owner = cloud.create_owner(start_minutes=0.4)
+            owner = cloud.create_owner(start_minutes=0.6, proof_seconds=6)
             assert await asyncio.to_thread(owner.start("--trial").wait, DEADLINE_S) == 1, "the exit code is not 1"
             assert not cloud.market.existing(), "machines are left"
     report = (owner.folder / "rental-trial.txt").read_text()
