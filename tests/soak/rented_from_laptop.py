@@ -178,7 +178,7 @@ async def fail_trial(folder, variable, key, cause):
             assert await asyncio.to_thread(owner.start("--trial").wait, DEADLINE_S) == 1, "the exit code is not 1"
             assert not cloud.market.existing(), "machines are left"
     report = (owner.folder / "rental-trial.txt").read_text()
-    print(report)
+    print(report, flush=True)
     assert report.count(cause) == report.count("last step: started the SSH server") >= 4, "the report lacks the cause"
 
 
