@@ -27,7 +27,13 @@ def measure(game: str, count: int) -> str:
     """Play `count` games at once, and return a table row with their means."""
     key = ConfigKey.parse(game)
     spec = SelfplaySpec(
-        game=game, model=EXPERT, out=Path(), seed=1, sims=TRAINED.sims, search_version=TRAINED.search_version
+        game=game,
+        model=EXPERT,
+        out=Path(),
+        seed=1,
+        sims=TRAINED.sims,
+        full_share=1,
+        search_version=TRAINED.search_version,
     )
     settings = selfplay_settings(spec, by_net=True)
     evaluators = [load_evaluator(EXPERT, key, device="cpu").evaluator]
