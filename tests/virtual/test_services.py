@@ -21,6 +21,7 @@ from p2p.membership.join.stored_membership import load_contacts
 from p2p.rental.own_machine import self_destruct
 from p2p.rental.spending_sync import read_spending
 from ringrift_core.training.run_files.migration_archive import ARCHIVED_FILES
+from tests.sim.cluster.learning_curves import LearningCurve
 from tests.support.builders.cluster_state import add_net_command
 from tests.support.nodes.file_holder import GAME
 from tests.support.nodes.process_cluster import COMPUTES, is_converged
@@ -28,6 +29,7 @@ from tests.support.system.skips import slow
 from tests.support.virtual.clock import rebind
 from tests.support.virtual.cluster import LEARNS
 from tests.support.virtual.fake_shards import Lie
+from tests.support.virtual.night import RentedNight
 from tests.support.virtual.rental import API_KEY, RENTED_MACHINE, open_market
 from tests.support.virtual.webhook import Webhook
 
@@ -282,6 +284,13 @@ def test_a_rented_machine_is_billed_and_destroyed_when_it_idles(cluster):
     assert market.existing() == [machine]
     cluster.wait(lambda: machine not in market.existing(), 240)
     assert read_spending(owner.local.folder).total_dollars > 0
+
+
+@exercises("RENTAL_TUNNELS")
+def test_a_rented_machine_joins_an_owner_behind_nat(cluster):
+    night = RentedNight(cluster, LearningCurve(lambda net: 0.0), is_behind_nat=True)
+    night.rent(50, "node.disable_local_tasks=true", "rental.max_nodes=1")
+    assert night.sleep(90, lambda: any(map(cluster.is_serving, night.machines.running)))
 
 
 @exercises("LOST_CLUSTER")

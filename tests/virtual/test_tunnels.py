@@ -15,7 +15,6 @@ from p2p.rental.proof.trial_report import format_trial_report
 from p2p.rental.tunnels import SshTunnels
 from tests.sim.cluster.learning_curves import LearningCurve
 from tests.support.virtual.night import OWNER, RentedNight
-from tests.virtual.test_services import exercises
 
 SETTINGS = ("node.disable_local_tasks=true", "rental.follow_gains=false", "rental.max_nodes=1")
 OTHER_KEYS = SshTunnels("other", NodeKey(bytes(32)), lambda: None).build_order("other")
@@ -65,7 +64,6 @@ def change_mapped_port(night, guest):
     night.machines.restart_ssh_server(guest)
 
 
-@exercises("RENTAL_TUNNELS")
 @pytest.mark.parametrize("event", [restart_owner, restart_guest, sleep_briefly, change_network, change_mapped_port])
 def test_the_tunnel_comes_back(night, event):
     night.rent(50, *SETTINGS)

@@ -34,7 +34,6 @@ from tests.support.system.waiting import DEADLINE_S
 from tests.support.virtual.cluster import LEARNS, virtual_cluster
 from tests.support.virtual.rental import API_KEY, RENTED_MACHINE, open_market
 from tests.support.virtual.webhook import Webhook
-from tests.virtual import test_tunnels  # noqa: F401 - it has a scenario too
 from tests.virtual.test_services import SCENARIOS
 
 TOKEN = "cluster-token-of-a-test"
