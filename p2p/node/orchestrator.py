@@ -263,11 +263,15 @@ class Node:
         self._settings_conflicts = SettingsConflictMonitor(local, self.settings_sync, link.file_calls, time.monotonic)
 
         # rented machines and backups
-        provider_keys = read_api_keys(copy_environment()) if duty == EVERYTHING else {}
-        tunnels = SshTunnels(name, basics.key, lambda: link.relays.serve)
-        self.renting = RentalService(local, self.member_admin, provider_keys, calls, tunnels, exchange.withdrawn)
+        self.renting = self._build_rental_service(duty)
         self._backups = _build_backups(local, settings, run.clock)
         self._register_listeners()
+
+    def _build_rental_service(self, duty: frozenset[str]) -> RentalService:
+        link = self.link
+        provider_keys = read_api_keys(copy_environment()) if duty == EVERYTHING else {}
+        tunnels = SshTunnels(self.local.name, link.basics.key, lambda: link.relays.serve)
+        return RentalService(self.local, self.member_admin, provider_keys, link.calls, tunnels, self.exchange.withdrawn)
 
     def _build_voter_parts(self) -> None:
         """Build what decides who votes, checks whether they are healthy, and compares this node's state with theirs."""

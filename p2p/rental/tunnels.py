@@ -12,26 +12,23 @@ All SSH keys are derived from the node key. They outlast a restart without being
 import asyncio
 import base64
 import logging
-import os
-from collections.abc import Callable, Mapping
-from contextlib import AbstractAsyncContextManager
+import socket
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from functools import partial
+from importlib import import_module
 
-import asyncssh
-from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
 from managers.runtime.every import wait_for_tick
 from managers.state.printable_line import one_line
 from p2p.auth.node_key import NodeKey
-from p2p.rental.launch_spec import SILENCE_S, TUNNEL_HOST, TUNNEL_PORT, TunnelOrder
+from p2p.rental.launch_spec import TUNNEL_HOST, TunnelOrder
 from p2p.transport.relay_client import Serve
-from p2p.transport.relay_server import detach_socket
 
 POLL_S = 5.0  # the time between two searches for new machines
 RETRY_S = 5.0  # OpenSSH bans a client that fails to log in more often than this
-CONNECT_S = 20.0
-KEEPALIVE_S = 5
 CLIENT_KEY_PURPOSE = "ringrift-ssh-client/1"
 HOST_KEY_PURPOSE = "ringrift-ssh-host/1"
 
@@ -57,9 +54,9 @@ class SshTunnels:
 
     def build_order(self, machine: str) -> TunnelOrder:
         """Return what a new machine needs to accept its tunnel."""
-        _, client_key = self._client_key().export_public_key().decode().split()
-        host_key = base64.b64encode(self._host_key(machine).export_private_key()).decode()
-        return TunnelOrder(self._node, client_key, host_key)
+        _, client_key = self._client_key().public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).split()
+        host_key = base64.b64encode(_export_key(self._host_key(machine)))
+        return TunnelOrder(self._node, client_key.decode(), host_key.decode())
 
     async def run(self, list_addresses: Callable[[], Mapping[str, str]]) -> None:
         """Keep a tunnel to each machine that `list_addresses` returns with its SSH server, until cancelled."""
@@ -83,90 +80,53 @@ class SshTunnels:
             self._record_error(machine, "this node could not open its own port (node.port)")
             return
 
-        try:
-            listener = await asyncio.get_running_loop().create_server(
-                partial(_HandOver, serve, machine), TUNNEL_HOST, 0
-            )
-        except OSError as error:
-            self._record_error(machine, f"this node cannot open a local port: {_describe_error(error)}")
-            return
+        # Few nodes need asyncssh, and importing it runs programs and needs a temporary folder.
+        await asyncio.to_thread(import_module, "asyncssh")
+        from p2p.rental.ssh_forwarding import forward_until_closed  # noqa: PLC0415
 
-        async with listener:
-            local_port = listener.sockets[0].getsockname()[1]
-            while True:
-                try:
-                    await self._forward_until_closed(machine, address, local_port)
-                except (OSError, ValueError, OverflowError, asyncssh.Error, asyncssh.ChannelListenError) as error:
-                    self._record_error(machine, f"{address}: {_describe_error(error)}")
-                else:
-                    self._record_error(machine, f"{address}: the connection was lost")
-                await asyncio.sleep(RETRY_S)
-
-    async def _forward_until_closed(self, machine: str, address: str, local_port: int) -> None:
-        async with self._connect(machine, address) as connection:
-            async with asyncio.timeout(CONNECT_S):
-                await connection.forward_remote_port(TUNNEL_HOST, TUNNEL_PORT, TUNNEL_HOST, local_port)
+        def on_open() -> None:
             logger.info("opened the tunnel to %s at %s", machine, address)
             self.errors[machine] = ""
-            await connection.wait_closed()
+
+        keys = _export_key(self._client_key()), _export_key(self._host_key(machine))
+        try:
+            with _serving(serve, machine) as local_port:
+                while True:
+                    reason = await forward_until_closed(address, *keys, local_port, on_open)
+                    self._record_error(machine, f"{address}: {reason}")
+                    await asyncio.sleep(RETRY_S)
+        except OSError as error:
+            self._record_error(machine, f"this node cannot open a local port: {error.strerror}")
 
     def _record_error(self, machine: str, error: str) -> None:
         if one_line(error) != self.errors.get(machine):
             self.errors[machine] = one_line(error)
             logger.info("no tunnel to %s: %s", machine, self.errors[machine])
 
-    def _connect(self, machine: str, address: str) -> AbstractAsyncContextManager[asyncssh.SSHClientConnection]:
-        host, _, port = address.rpartition(":")
-        return asyncssh.connect(
-            host.strip("[]"),
-            int(port),
-            username="root",
-            client_keys=[self._client_key()],
-            known_hosts=([self._host_key(machine).convert_to_public()], [], []),
-            preferred_auth="publickey",
-            connect_timeout=CONNECT_S,
-            keepalive_interval=KEEPALIVE_S,
-            keepalive_count_max=SILENCE_S // KEEPALIVE_S - 1,
-            # The machine belongs to a stranger, so nothing of the user's own SSH setup may apply.
-            config=None,
-            agent_path=None,
-            gss_host=None,
-            x509_trusted_certs=None,
-            compression_algs=None,
-        )
+    def _client_key(self) -> Ed25519PrivateKey:
+        return self._key.derive_key(CLIENT_KEY_PURPOSE)
 
-    def _client_key(self) -> asyncssh.SSHKey:
-        return self._derive_key(CLIENT_KEY_PURPOSE)
-
-    def _host_key(self, machine: str) -> asyncssh.SSHKey:
-        return self._derive_key(f"{HOST_KEY_PURPOSE} {machine}")
-
-    def _derive_key(self, purpose: str) -> asyncssh.SSHKey:
-        key = self._key.derive_key(purpose)
-        return asyncssh.import_private_key(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
+    def _host_key(self, machine: str) -> Ed25519PrivateKey:
+        return self._key.derive_key(f"{HOST_KEY_PURPOSE} {machine}")
 
 
-class _HandOver(asyncio.Protocol):
-    """Passes a new connection to the HTTP server before anything is read from it."""
-
-    def __init__(self, serve: Serve, machine: str) -> None:
-        self._serve = serve
-        self._machine = machine
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._serve(detach_socket(transport), self._machine)
+def _export_key(key: Ed25519PrivateKey) -> bytes:
+    return key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption())
 
 
-def _describe_error(error: Exception) -> str:
-    match error:
-        case asyncssh.HostKeyNotVerifiable():
-            return "its host key is not the one that was sent with the order"
-        case asyncssh.PermissionDenied():
-            return "it has refused this node's key"
-        case asyncssh.ChannelListenError():
-            return "it has refused the tunnel; an earlier connection may still hold its port"
-        case TimeoutError():
-            return f"no response within {CONNECT_S:g} s; a firewall may block the port"
-        case OSError(errno=int(number)) if number > 0:
-            return os.strerror(number)
-    return str(error)
+@contextmanager
+def _serving(serve: Serve, machine: str) -> Iterator[int]:
+    """Yield a local port whose connections go to the HTTP server until the block ends."""
+
+    def accept() -> None:
+        with suppress(OSError):  # the connection has ended in the meantime
+            serve(listener.accept()[0], machine)
+
+    loop = asyncio.get_running_loop()
+    with socket.create_server((TUNNEL_HOST, 0)) as listener:
+        listener.settimeout(0)
+        loop.add_reader(listener, accept)
+        try:
+            yield listener.getsockname()[1]
+        finally:
+            loop.remove_reader(listener)

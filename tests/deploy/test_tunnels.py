@@ -9,7 +9,7 @@ from managers.rental.provider import SSH_PORT
 from p2p.api.routes import ROUTES
 from p2p.auth.node_key import load_or_create_key
 from p2p.rental.launch_spec import TUNNEL_ADDRESS
-from p2p.rental.tunnels import SshTunnels
+from p2p.rental.tunnels import CLIENT_KEY_PURPOSE, _export_key
 from tests.soak.harness.laptop import LAPTOP, LAPTOP_ADDRESS, MAPPED_PORTS, LaptopNetwork, TunnelledMachines
 from tests.soak.servers import HOSTS, hosts, require_hosts
 from tests.support.system.certificates import write_certificate
@@ -59,9 +59,7 @@ def call_routes(network, host, address, routes):
 def run_ssh(network, cloud, *arguments):
     """Log in at the machine with the renter's key."""
     key_file = cloud.folder / "client_key"
-    SshTunnels(LAPTOP, load_or_create_key(cloud.folder / "owner"), lambda: None)._client_key().write_private_key(
-        key_file
-    )
+    key_file.write_bytes(_export_key(load_or_create_key(cloud.folder / "owner").derive_key(CLIENT_KEY_PURPOSE)))
     key_file.chmod(0o600)
     options = ("BatchMode=yes", "StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null", "ExitOnForwardFailure=yes")
     login = ("-F", "none", "-i", key_file, "-p", str(MAPPED_PORTS[SSH_PORT]), *(f"-o{option}" for option in options))

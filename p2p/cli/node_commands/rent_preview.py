@@ -245,16 +245,20 @@ def _predict_join_route(settings: Settings, state: ClusterState, providers: Coll
     own_addresses = advertised_addresses(settings.node.model_copy(update={"port": port}), reached=None)
     voter_addresses = list(own_addresses)
     contacts = list_voter_contacts(state)
-    if len(contacts) > 1:  # machines can join through any voter
+    if len(contacts) > 1 or _is_non_voter(settings, state):  # machines can join through any voter
         voter_addresses += [contact.address for contact in contacts if contact.address not in own_addresses]
     provider_urls = [settings.rental.provider_urls[provider] for provider in providers]
     return choose_join_route(own_addresses, voter_addresses, provider_urls, settings.rental.source)
 
 
+def _is_non_voter(settings: Settings, state: ClusterState) -> bool:
+    node = settings.node.node_id
+    return node in state.members and bool(state.acting_voters) and node not in state.acting_voters
+
+
 def _find_join_blockers(settings: Settings, state: ClusterState, route: JoinRoute) -> Iterator[str]:
     """Yield why rented machines could not join the node that is about to start, or not download RingRift from it."""
-    is_non_voter = settings.node.node_id in state.members and settings.node.node_id not in state.acting_voters
-    if state.acting_voters and is_non_voter and not route.addresses:
+    if _is_non_voter(settings, state) and not route.addresses:
         yield describe_unreachable([contact.address for contact in list_voter_contacts(state)])
     if settings.rental.source is None:
         try:

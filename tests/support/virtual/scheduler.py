@@ -15,6 +15,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from unittest import mock
 
+from asyncssh import SSHForwarder
+
 PASS_S = 2e-5  # per pass of a loop: signed calls need a clock that moves
 RETRY_S = 0.25  # for blocked work, and for a connection across a partition
 CHILD_POLL_MS = 50  # real time
@@ -82,6 +84,7 @@ class VirtualProcess(asyncio.SelectorEventLoop):
         self.is_frozen = False
         self.is_killed = False
         self.sockets = []
+        self._forwarded = []  # asyncssh leaves these transports to the garbage collector if it loses its connection
         self.selector = YieldingSelector(self)
         super().__init__(self.selector)
         self.set_exception_handler(self._record_error)
@@ -125,6 +128,12 @@ class VirtualProcess(asyncio.SelectorEventLoop):
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # the kernel's delays are in real time
         await super().sock_connect(sock, address)
         network.links[frozenset((sock.getsockname()[1], address[1]))] = link
+
+    def _make_socket_transport(self, sock, protocol, *arguments, **options):
+        transport = super()._make_socket_transport(sock, protocol, *arguments, **options)
+        if isinstance(protocol, SSHForwarder):
+            self._forwarded.append(transport)
+        return transport
 
     async def create_server(self, *arguments, **options):
         server = await super().create_server(*arguments, **options)

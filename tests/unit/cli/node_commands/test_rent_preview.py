@@ -206,7 +206,7 @@ def test_a_node_without_a_vote_needs_a_voter_that_machines_can_reach(rent, stub,
     options = "--budget 50 --advertise 192.168.1.7:8770"
     settings = {"node": {"node_id": "a"}}
     assert "rent on a voter" in read_forecast(rent, options, settings).blockers[0]
-    stub(f"{PREVIEW}.list_voter_contacts", [SimpleNamespace(address=f"127.0.0.1:{port}") for port in (1, 2)])
+    stub(f"{PREVIEW}.list_voter_contacts", [SimpleNamespace(address="127.0.0.1:1")])
     assert read_forecast(rent, options, settings).blockers == []
 
 
