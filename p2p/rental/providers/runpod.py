@@ -180,7 +180,7 @@ class RunpodProvider:
         return [_parse_machine(pod, self._running.get(_pod_boot_identity(pod))) for pod in pods]
 
     def expire_addresses(self, machine_id: str) -> None:
-        """Have a machine's ports read again, since they may have been mapped late, or anew."""
+        """Have a machine's ports read again, since they may have been mapped late, or changed."""
         self._expired[machine_id] = None
 
     async def rent(self, offer: MachineOffer, order: MachineLaunchSpec) -> str:
