@@ -22,6 +22,7 @@ from ringrift_core.serving.web_game.difficulty_ladder import DifficultyTier
 from ringrift_core.serving.web_game.position_decoding import build_game
 from ringrift_core.serving.web_game.reply_check import ReplyCheck
 from ringrift_core.serving.web_game.request_schemas import WebCallerKind
+from ringrift_core.serving.web_game.ring_race import WINNING_CHANCE, list_race_exits
 from ringrift_core.serving.web_game.safe_moves import HangingMoveLookahead
 from ringrift_core.serving.web_game.turn_planner import PlannedDecision, TurnPlanner
 
@@ -78,6 +79,13 @@ class TierPlayer:
         choice = yield from self._search(query, caller, policy)
         if not self.tier.checked_replies:
             return choice
+
+        # Racing on from behind loses for certain, whatever the net expects.
+        exits = list_race_exits(position, candidates)
+        chance = choice.chances[game.agent_of_seat[game.player - 1] - 1]
+        if exits and choice.decision not in exits and chance < WINNING_CHANCE:
+            query = replace(query, root_logits={move: scores[move] for move in exits})
+            choice = yield from self._search(query, caller, policy)
 
         # If the next player would win at once, search again among the decisions that prevent it.
         check = ReplyCheck(position, caller, self.tier.checked_replies, self._is_check_late)
