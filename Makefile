@@ -205,7 +205,7 @@ night: $(VENV)/dev.stamp kernels soak-packages  ## as root: an owner rents three
 	rm -rf $(OUT)/night
 	$(BIN)/python -m tests.soak.rented_night $(OUT)/night
 
-rent-soak: $(VENV)/dev.stamp kernels  ## `rent --budget` with real nodes: three faults end it cheaply, and gains add machines; CASES='NAME ...' selects
+rent-soak: $(VENV)/dev.stamp kernels  ## `rent --budget` with real nodes: two faults end it cheaply, and gains add machines; CASES='NAME ...' selects
 	rm -rf $(OUT)/rent-soak
 	$(BIN)/python -m tests.soak.rented_budget $(OUT)/rent-soak $(if $(CASES),--cases $(CASES))
 

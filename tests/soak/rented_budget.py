@@ -2,9 +2,10 @@
 
 python -m tests.soak.rented_budget FOLDER [--cases NAME ...]
 
-never-join, crashes (of training) and no-learning (a learning rate near zero) must end by themselves, name the reason,
-have at most two machines and spend at most a tenth of the budget. trial runs `rent --trial`. learns must add machines,
-and Ctrl-C must then leave nothing rented. Each case prints a line of JSON; the exit code is 1 if any fails.
+never-join and crashes (of training) must end by themselves, name the reason, have at most two machines and spend at
+most a tenth of the budget. trial runs `rent --trial`. learns must add machines, and Ctrl-C must then leave nothing
+rented. Each case prints a line of JSON; the exit code is 1 if any fails. A night without gains takes ten hours, so
+only tests/sim/budget_nights.py runs one.
 
 The machines have one core and no GPU, so the GPU check is skipped. The gate and the rules for gains are the defaults.
 """
@@ -71,11 +72,10 @@ class Run:
         self.settings = self.owner.settings
         self.settings |= {"profile": "demo", "rental": self.settings["rental"] | {"runpod_url": cloud.url}}
 
-    def shorten_runs(self, **training: float) -> None:
+    def shorten_runs(self) -> None:
         """Train briefly on few games, for cases in which the amount of training cannot matter."""
         self.settings["selfplay"] = {"bootstrap_games": 100}
-        short_runs = {"trigger_threshold_games": 1, "bootstrap_steps": 10, "steps": 10, "batch_size": 32}
-        self.settings["training"] = short_runs | training
+        self.settings["training"] = {"trigger_threshold_games": 1, "bootstrap_steps": 10, "steps": 10, "batch_size": 32}
 
     def start(self, *options: str) -> None:
         self.process = self.owner.start("--budget", str(BUDGET_DOLLARS), *options)
@@ -144,12 +144,6 @@ async def trial(run: Run) -> None:
     assert KEY not in report, "the report has the API key"
 
 
-async def no_learning(run: Run) -> None:
-    run.shorten_runs(learning_rate=1e-9)
-    run.start()
-    await run.expect_cheap_end(RentalEndCause.NO_GAINS, "not getting stronger")
-
-
 async def learns(run: Run) -> None:
     run.start()
     await run.wait_for_end_or_growth()
@@ -160,7 +154,7 @@ async def learns(run: Run) -> None:
     assert not run.cloud.market.existing(), "Ctrl-C has left machines"
 
 
-CASES = {"never-join": never_join, "crashes": crashes, "trial": trial, "learns": learns, "no-learning": no_learning}
+CASES = {"never-join": never_join, "crashes": crashes, "trial": trial, "learns": learns}
 
 
 async def run_case(name: str, folder: Path) -> bool:

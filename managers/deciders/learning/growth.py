@@ -24,7 +24,7 @@ DRAWS_TO_REACH = {
     "large": 600_000_000,
     "huge": 1_200_000_000,
 }
-SERVE_MULTIPLICATIONS_PER_S = 4e10  # one core that searches one game in int8 (benchmarks/serve_net_sizes.py)
+SERVE_MULTIPLICATIONS_PER_S = 4e10  # one core that searches one game in int8, with only AVX2
 # The gate compares nets at equal simulations, but the web game's top difficulty has a fixed time. A net that finishes
 # less of that search than this share may be weaker for visitors although it passes.
 SERVE_SEARCH_SHARE = 1 / 3

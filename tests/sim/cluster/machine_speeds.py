@@ -20,7 +20,7 @@ from tests.sim.cluster.learning_curves import CURVES, CurveStrengths, LearningCu
 POSITIONS_PER_SIM = 756 / 16 / 60  # the share of simulations that evaluate a position, measured on hex8_2p
 DECISIONS = {"hex8": 60, "square8": 36, "square19": 234, "hexagonal": 381}  # measured with `expert` and two players
 LENGTH_BY_PLAYERS = {2: 1.0, 3: 1.25, 4: 1.5}  # measured for four players on the small boards
-# CPU time per position of search 2, relative to search 1, with the bundled nets (benchmarks/beside_net.py).
+# CPU time per position of search 2, relative to search 1, measured without the time of the net (expert-v3).
 SEARCH_2_COSTS = {"hex8": 2.3, "square8": 3.3, "hexagonal": 1.7, "square19": 2.0}
 MATCH_SEARCH = 2
 FULL_BATCH = 1024

@@ -1,14 +1,17 @@
 """Matches in which both nets have the same time: the slower one searches less."""
 
 from itertools import cycle
+from math import ceil
 from types import SimpleNamespace
 
 import numpy as np
 import pytest
 import torch
 
-from benchmarks.contest_statistics import growth_rates
+from benchmarks.gate_statistics import SEED, chances_of
 from ringrift_core.config.environment import GPU_LEASES
+from ringrift_core.evaluation.confidence_intervals import design_effect
+from ringrift_core.evaluation.elo_conversion import elo_to_win_rate
 from ringrift_core.evaluation.matches import size_comparison
 from ringrift_core.evaluation.matches.size_comparison import (
     equal_time_sims,
@@ -16,6 +19,7 @@ from ringrift_core.evaluation.matches.size_comparison import (
     play_equal_time,
 )
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.jobs.contest import MATCH_GAMES_MAX
 from ringrift_core.jobs.runtime.gpu_priority import QUIET, GpuPriorityLease
 from ringrift_core.nn.backends import gpu_net
 from ringrift_core.nn.net_evaluator import NetEvaluator
@@ -152,13 +156,31 @@ def test_a_cpu_is_timed_with_full_batches_of_both_nets_whatever_their_number_of_
     assert sizes == {BATCH}
 
 
+def simulate_contest(players, chances, rng):
+    """Whether the larger net wins, and after how many games; it wins k games of an opening with chances[k]."""
+    blocks = np.zeros(players + 1, np.int64)
+    for stage in size_comparison.STAGES:
+        blocks += rng.multinomial(ceil(stage * ceil(MATCH_GAMES_MAX / players)) - blocks.sum(), chances)
+        if size_comparison.can_stop_early(blocks.tolist()):
+            break
+    share, games = size_comparison.win_rate_and_games(blocks.tolist())
+    return share >= size_comparison.significant_win_rate(players, games, design_effect(blocks.tolist())), games
+
+
+def growth_rates(players, elo, dependence):
+    """The share of contests that the larger net wins, and their mean length."""
+    chances = chances_of(dependence, elo_to_win_rate(elo, players), players)
+    rng = np.random.default_rng(SEED)
+    return np.mean([simulate_contest(players, chances, rng) for _ in range(2000)], axis=0)
+
+
 @pytest.mark.parametrize("players", [2, 3, 4])
 def test_the_margin_rejects_an_equal_net_and_accepts_a_stronger_one(players):
     for dependence in ("independent", "all alike"):
-        with_margin, games = growth_rates(players, 0, dependence, trials=2000)
+        with_margin, games = growth_rates(players, 0, dependence)
         assert with_margin < 0.04
         assert games < 260
-    assert growth_rates(players, 70, "independent", trials=2000)[0] > 0.9
+    assert growth_rates(players, 70, "independent")[0] > 0.9
 
 
 @pytest.mark.parametrize("names", [("random", "heuristic"), ("heuristic", "random")])
