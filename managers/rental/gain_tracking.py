@@ -16,7 +16,7 @@ PENDING_TESTS_H = 5  # a gauntlet and a rating on a large board fit, even on a b
 FINAL_TESTS_S = 1200.0  # tests are requested this long before the wait for a gain is over, and at most this often
 FINAL_TESTS_SHARE = 1 / 10  # they are also requested when the money left is this share of what was spent
 SPENDING_H = 10  # a full fleet spends the allowance in one night
-MACHINES_PER_GAME = 16  # about the most that was measured to speed up one trainer
+MACHINES_PER_GAME = 16  # one trainer, and the players that were measured to speed it up
 
 
 def describe_spending_rule(allowance_dollars: float, first_dollars_per_hour: float) -> str:
