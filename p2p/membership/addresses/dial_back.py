@@ -160,8 +160,12 @@ async def merge_dial_back_results(requests: Iterable[Awaitable[DialBackResponse]
 
     Returns None if no node could try.
     """
-    responses = await asyncio.gather(*(_await_or_none(request) for request in requests))
-    address_lists = [response.addresses for response in responses if response is not None]
+    address_lists = []
+    for response in await asyncio.gather(*requests, return_exceptions=True):
+        if isinstance(response, DialBackResponse):
+            address_lists.append(response.addresses)
+        elif not isinstance(response, RingriftError):  # which means: unreachable, busy, or too old for dial-back
+            raise response
     return rank_by_frequency(address_lists) if address_lists else None
 
 
@@ -169,14 +173,6 @@ def rank_by_frequency(address_lists: Sequence[Sequence[str]]) -> tuple[str, ...]
     """Sort addresses by the number of nodes that have reached them, the highest first."""
     counts = Counter(address for addresses in address_lists for address in addresses)
     return tuple(address for address, _ in counts.most_common())
-
-
-async def _await_or_none(request: Awaitable[DialBackResponse]) -> DialBackResponse | None:
-    """Return the response, or None if the node is unreachable, busy, or too old to support dial-back."""
-    try:
-        return await request
-    except RingriftError:
-        return None
 
 
 def _is_same_host(address: str, caller: str) -> bool:

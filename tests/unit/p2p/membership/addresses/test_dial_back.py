@@ -1,6 +1,7 @@
 """Where a node is reached: what is tried for whom, and what counts as a proof."""
 
 import asyncio
+import inspect
 
 import pytest
 
@@ -118,3 +119,15 @@ def test_what_most_have_reached_comes_first_and_who_cannot_try_does_not_count():
 
     asyncio.run(run())
     assert rank_by_frequency([("x:1", "y:1"), ("y:1", "x:1")]) == ("x:1", "y:1")
+
+
+def test_a_check_that_is_cancelled_as_it_starts_leaves_no_request_unawaited():
+    async def run() -> None:
+        request = asyncio.sleep(60)
+        check = asyncio.create_task(merge_dial_back_results([request]))
+        asyncio.get_running_loop().call_soon(check.cancel)
+        with pytest.raises(asyncio.CancelledError):
+            await check
+        assert inspect.getcoroutinestate(request) == inspect.CORO_CLOSED
+
+    asyncio.run(run())
