@@ -217,7 +217,7 @@ night-sim: $(VENV)/dev.stamp  ## simulated nights on 10, 100 and 1,000 rented GP
 	$(BIN)/python -m tests.sim.night --all
 	$(BIN)/python -m tests.sim.budget_nights
 
-environments: $(VENV)/run.stamp  ## the demo's main steps on conda-forge's oldest and newest supported Python, and with the lowest dependencies
+environments: $(VENV)/run.stamp  ## the demo's main steps on conda-forge's oldest supported Python, with the lowest dependencies
 	$(BIN)/python -m tests.soak.environments $(ENVIRONMENTS)
 
 fmt: $(VENV)/dev.stamp  ## format and fix what can be fixed

@@ -77,7 +77,7 @@ async def ask_regularly(port: int, number: int, path: str, every_s: float, begin
             status, _ = await connection.ask(path)
             times.took_s.append(monotonic() - due)
             times.errors += status != 200
-        except (OSError, TimeoutError):
+        except OSError, TimeoutError:
             times.errors += 1
             connection.abort()
             connection = await Connection.open(port, number)

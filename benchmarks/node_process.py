@@ -87,7 +87,7 @@ def running_node(folder: Path, settings: Mapping[str, str], command: Path = COMM
 def _answers(node: NodeProcess) -> bool:
     try:
         return bool(node.get("/health"))
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return False
 
 

@@ -66,7 +66,7 @@ def legal_logits(board: Board, logits: Array, arrays: dict[str, Array]) -> Array
     rows = np.repeat(np.arange(len(logits)), arrays["counts"])
     id_logits = logits[rows, ids]
     for place in np.unique(arrays["member_of"]):
-        action = board.decode(ids[place])
+        action = board.decode(int(ids[place]))
         cells = arrays["member_cell"][arrays["member_of"] == place]
         width = at.REGION_COLOURS if action.kind is ActionKind.REGION else len(board.axes)
         id_logits[place] = logits[rows[place], ids[place] + (cells - action.cell) * width].mean()

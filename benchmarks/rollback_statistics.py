@@ -161,9 +161,8 @@ def failure_hours(counts: Counts) -> FloatArray:
     scores = 1 - np.arange(GAMES_PER_JOB + 1) / GAMES_PER_JOB
     claimed = LIMITS.claimed_success(np.ones(1))
     above = np.einsum("mhk,k->mh", counts, scores - claimed)[None]
-    return first_hours(
-        counts @ log_capital_factors(claimed, scores), above, counts.sum(axis=2) * float(GAMES_PER_JOB), ERROR_BUDGET
-    )
+    played = counts.sum(axis=2, dtype=np.float64) * GAMES_PER_JOB
+    return first_hours(counts @ log_capital_factors(claimed, scores), above, played, ERROR_BUDGET)
 
 
 def simulate(scenario: StrengthDrop | FailureScenario, months: int, seed: int) -> FloatArray:

@@ -12,7 +12,7 @@ from itertools import compress
 from math import inf
 from pathlib import Path
 from time import monotonic
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 import numpy as np
 
@@ -40,8 +40,7 @@ TIERS = {str(number): tier for number, tier in LADDER.items()}
 TIERS |= {CONTROL: CONTROL_TIER, UNCHECKED: replace(LADDER[10], checked_replies=0)}
 DIFFICULTIES = tuple(TIERS)
 
-Result = TypeVar("Result")
-Steps = Generator[SearchQuery, SearchResult | None, Result]
+type Steps[Result] = Generator[SearchQuery, SearchResult | None, Result]
 
 
 class Move(NamedTuple):
@@ -176,7 +175,7 @@ def play_game(pairing: Pairing) -> Steps[Outcome]:
     return Outcome(position.fields[at.WINNER] == pairing.seat, has_long_line, tuple(game.moves))
 
 
-def run_concurrently(tasks: Sequence[Steps[Result]], clock: Callable[[], float] = monotonic) -> list[Result]:
+def run_concurrently[Result](tasks: Sequence[Steps[Result]], clock: Callable[[], float] = monotonic) -> list[Result]:
     """Run generators whose searches share batches, as in a worker, and return their results."""
     searches = SearchScheduler(clock)
     results: dict[int, Result] = {}

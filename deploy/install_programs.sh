@@ -6,10 +6,10 @@
 set -eu
 
 # The limits of the wheels in constraints.txt. tests/deploy/test_requirements.py compares them with their copies.
-python_min=3.11
-python_max=3.14
+python_version=3.14
 python_excluded=3.14.1 # by networkx, which PyTorch needs
 macos_min=14
+torch_cu126=2.14.1 # later versions have no such build
 glibc_min=2.28
 # build, processor, oldest driver, lowest and highest compute capability; PyPI's build comes first
 gpu_builds='
@@ -29,7 +29,7 @@ warn() {
 }
 
 pip() {
-    "$python" -m pip "$@" --constraint "$source/constraints.txt"
+    "$python" -m pip "$@" --constraint "$constraints"
 }
 
 # at_least VERSION MINIMUM
@@ -60,31 +60,31 @@ check_python() {
     command -v "$1" > /dev/null || { echo "$1 was not found"; return 1; }
     "$1" -c '
 import platform, sys, sysconfig
-oldest, newest, excluded = (tuple(map(int, text.split("."))) for text in sys.argv[1:])
-if not oldest <= sys.version_info[:2] <= newest or sys.version_info[:3] == excluded:
+version, excluded = (tuple(map(int, text.split("."))) for text in sys.argv[1:])
+if sys.version_info[:2] != version or sys.version_info[:3] == excluded:
     sys.exit(sys.executable + " is Python " + platform.python_version())
 if platform.python_implementation() != "CPython" or sys.maxsize < 2**32 or sysconfig.get_config_var("Py_GIL_DISABLED"):
     sys.exit(sys.executable + " is not a 64-bit CPython with the GIL")
 if sys.platform == "darwin" and platform.machine() != "arm64":
-    sys.exit(sys.executable + " is built for Intel Macs")' "$python_min" "$python_max" "$python_excluded" 2>&1
+    sys.exit(sys.executable + " is built for Intel Macs")' "$python_version" "$python_excluded" 2>&1
 }
 
 # Old and very new systems often have a supported Python beside their python3.
 find_python() {
-    for name in python3 $(seq -f python3.%g "${python_max#3.}" -1 "${python_min#3.}"); do
+    for name in python3 "python$python_version"; do
         if check_python "$name" > /dev/null; then echo "$name"; return; fi
     done
     echo python3
 }
 
 ensure_venv() {
-    needs="RingRift needs Python $python_min to $python_max, except $python_excluded"
+    needs="RingRift needs Python $python_version, except $python_excluded"
     if [ -x "$python" ]; then
         reason=$(check_python "$python") || fail "$reason. $needs; remove $venv and install again"
         return
     fi
     base=${PYTHON:-$(find_python)}
-    reason=$(check_python "$base") || fail "$reason. $needs; install one, or set PYTHON to its path"
+    reason=$(check_python "$base") || fail "$reason. $needs; install it (docs/guide/install.md), or set PYTHON to its path"
     "$base" -c 'import ensurepip, venv' 2> /dev/null ||
         fail "$base cannot create virtual environments; on Debian or Ubuntu: apt-get install ${base##*/}-venv"
     echo "creating the virtual environment $venv with $base"
@@ -151,6 +151,11 @@ install_torch() {
         [ "${TORCH_BUILD:-$build}" = "$build" ] || warn "TORCH_BUILD is ignored: $venv already has PyTorch's $build build"
     fi
     [ "${TORCH_BUILD:-}" = cpu ] || warn_about_gpus
+    if [ "$build" = cu126 ]; then
+        pinned=$torch_cu126
+        constraints=$venv/constraints.txt
+        sed "s/^torch==.*/torch==$pinned/" "$source/constraints.txt" > "$constraints"
+    fi
     case $installed in *"Version: $pinned"*) return ;; esac
     [ "$build" = cpu ] || [ "$build" = cu126 ] || return 0
     ! pip install --quiet --dry-run --no-index --no-deps --report - torch 2> /dev/null |
@@ -171,6 +176,7 @@ case ${TORCH_BUILD:-} in
     *) fail "TORCH_BUILD is '$TORCH_BUILD'; use cpu, cuda or cu126" ;;
 esac
 source=$(CDPATH='' cd -- "$(dirname -- "$0")/.." && pwd)
+constraints=$source/constraints.txt
 venv=$1
 shift
 python=$venv/bin/python

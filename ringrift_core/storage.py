@@ -158,7 +158,7 @@ def stat_if_exists(path: Path) -> os.stat_result | None:
     """The status of a file or folder; None only if it does not exist, UnreadableError after any other error."""
     try:
         return path.stat()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     except OSError as error:
         raise UnreadableError(f"{path}: cannot be read: {error.strerror}") from error
@@ -167,7 +167,7 @@ def stat_if_exists(path: Path) -> os.stat_result | None:
 def exists(path: Path) -> bool:
     """Return whether a path exists, or raise UnreadableError if that cannot be determined.
 
-    Since Python 3.14, `Path.exists` returns False after any error.
+    `Path.exists` returns False after any error.
     """
     return stat_if_exists(path) is not None
 

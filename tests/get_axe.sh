@@ -2,8 +2,8 @@
 # Puts axe-core, which looks for barriers in the dashboard, into FOLDER: one script out of its npm package, used by tests
 # alone. Where that is not possible it says so in one line, and those tests skip.
 # usage: get_axe.sh FOLDER
-version=4.14.1
-sha256=29348999450cdf2849a8e70b7912fc2da85a849da39c0d0d5394f51d4a9ed95c
+version=4.14.2
+sha256=4f9b0b180ddb9182920e95d5ae9cf1c4d55b71b9ceacf1d1cf42b06b13de7e34
 folder=$(cd "$1" && pwd) || exit 0
 file="$folder/axe.min.js"
 whole() { echo "$sha256  $1" | sha256sum --check --status 2>/dev/null; }

@@ -2,8 +2,8 @@
 # Puts the TypeScript compiler and oxlint into FOLDER/typescript, for the JavaScript checks and the tests of the client in
 # deploy/client. Where that is not possible it says so in one line, and those are skipped.
 # usage: get_typescript.sh FOLDER
-version=5.9.3
-oxlint=1.99.0
+version=7.1.2
+oxlint=1.101.0
 folder=$(cd "$1" && pwd)/typescript || exit 0
 grep -qs "\"version\": \"$version\"" "$folder/node_modules/typescript/package.json" \
     && grep -qs "\"version\": \"$oxlint\"" "$folder/node_modules/oxlint/package.json" && exit 0

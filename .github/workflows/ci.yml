@@ -23,10 +23,10 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - uses: actions/setup-node@v5
         with:
-          node-version: "22"
+          node-version: "26"
       - uses: mamba-org/setup-micromamba@v2
       - name: Run all checks and tests
         # As root, to install system packages and create network namespaces

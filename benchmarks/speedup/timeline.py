@@ -18,7 +18,7 @@ def format_table(header: Sequence[str], rows: Iterable[Sequence[object]]) -> str
     """Align rows below a header."""
     lines = [header, *([str(cell) for cell in row] for row in rows)]
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
-    return "\n".join("  ".join(map(str.rjust, line, widths)) for line in lines)
+    return "\n".join("  ".join(map(str.rjust, line, widths, strict=True)) for line in lines)
 
 
 def describe_run(record: RunRecord, ratings: Mapping[str, NetRating], *, list_jobs: bool = False) -> str:

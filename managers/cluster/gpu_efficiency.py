@@ -13,7 +13,6 @@ import math
 from collections import defaultdict, deque
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from managers.cluster.backlogs import SampleUsageCounts, UncountedGames, UntrainedSamples
 from managers.cluster.hardware_reports import GpuReport
@@ -33,7 +32,6 @@ GAP_MAX_S = 125.0  # a longer gap between two polls, as when the leader slept, i
 START_S = 900.0  # a new machine gets this long to boot, install, compile and fetch its first net
 WARN_AFTER_S = 300.0  # a low share needs attention only after this much time per GPU, not counting starts
 COUNTED_S = 240.0  # a finished game gets this long to be written and copied, plus the pause between a node's counts
-Key = TypeVar("Key")
 
 
 @dataclass(frozen=True, slots=True)
@@ -265,7 +263,7 @@ def _counted_games(state: ClusterState, node: str, game: str) -> int:
     return 0 if count is None else count.games
 
 
-def _sum_by_key(amounts: Iterable[tuple[Key, float]]) -> defaultdict[Key, float]:
+def _sum_by_key[Key](amounts: Iterable[tuple[Key, float]]) -> defaultdict[Key, float]:
     sums = defaultdict[Key, float](float)
     for key, amount in amounts:
         sums[key] += amount

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from itertools import islice
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 from pydantic import Field
 
@@ -18,7 +18,6 @@ JOBS_MAX = 100  # a status does not show more jobs than this
 # amounts to at most 0.7 Mbit/s.
 GUESTS_SILENT_MAX = 16_000
 GUESTS_UNFIT_MAX = 2_000
-Value = TypeVar("Value")
 SILENT_S_MAX = 1e9
 SilenceSeconds = Annotated[float, Field(ge=0, le=SILENT_S_MAX)]
 _Message = Annotated[str, Field(max_length=LINE_MAX)]
@@ -65,5 +64,5 @@ def trim_summary(summary: LeaderSummary, node: str, members: int, *, is_guest: b
     )
 
 
-def _trim_keeping_node(entries: Mapping[str, Value], count: int, node: str) -> dict[str, Value]:
+def _trim_keeping_node[Value](entries: Mapping[str, Value], count: int, node: str) -> dict[str, Value]:
     return {name: entries[name] for name in (*islice(entries, count), node) if name in entries}

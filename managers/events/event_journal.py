@@ -134,7 +134,7 @@ class EventJournal:
         try:
             for event in derive_events(before, after, result):
                 self.append(event)
-        except (RulesError, ValidationError, LookupError):
+        except RulesError, ValidationError, LookupError:
             logger.exception("cannot reconstruct the events of state transition %s", result.seq)
         self.advance(after.seq)
 

@@ -14,7 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from itertools import count
 from types import TracebackType
-from typing import Any, Self, TypeVar, overload
+from typing import Any, Self, overload
 
 from managers.events import delivery
 from managers.events.base import CUSTOM, Event, parse_event_type
@@ -34,7 +34,6 @@ DRAIN_S = 5.0  # handlers get this long to finish queued events when the router 
 logger = logging.getLogger(__name__)
 
 EventName = str | type[Event]  # public name, alias, dotted topic, DataEventType, "*", or class
-Decorated = TypeVar("Decorated", bound=Handler)
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,10 +97,10 @@ class BaseRouter:
     @overload
     def subscribe(self, kind: EventName, handler: Handler, *, name: str | None = None) -> Subscription: ...
     @overload
-    def subscribe(
+    def subscribe[Decorated: Handler](
         self, kind: EventName, handler: None = None, *, name: str | None = None
     ) -> Callable[[Decorated], Decorated]: ...
-    def subscribe(
+    def subscribe[Decorated: Handler](
         self, kind: EventName, handler: Handler | None = None, *, name: str | None = None
     ) -> Subscription | Callable[[Decorated], Decorated]:
         """Call `handler(event)` for each event of a kind; without a handler, return a decorator.

@@ -41,7 +41,7 @@ class NodeEventPublisher:
         try:
             for event in derive_events(before, after, result):
                 self._router.publish_here(event)
-        except (RulesError, ValidationError, LookupError):
+        except RulesError, ValidationError, LookupError:
             logger.exception("cannot publish the events of state transition %s", result.seq)
 
     def publish_progress(self, job: Job, report: JobMessage) -> None:

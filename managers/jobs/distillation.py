@@ -68,7 +68,7 @@ class LocalTrainingRunner:
             yield
         finally:
             del self.jobs.background_trainings[job.id]
-            await run_shielded(asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True))
+            await run_shielded(asyncio.to_thread(lambda: shutil.rmtree(folder, ignore_errors=True)))
 
     async def run(self, job: Job, is_wanted: Callable[[], Awaitable[bool]]) -> JobMessage | None:
         """Run a job inside `reserve_job_folder`.

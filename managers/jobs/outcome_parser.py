@@ -4,7 +4,6 @@ import asyncio
 import logging
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TypeVar
 
 from pydantic import BaseModel, ValidationError
 
@@ -22,7 +21,6 @@ from ringrift_core.training.run_files.loss_curve import read_loss_curve
 RATINGS_MAX = int(BOUNDS["ratings"])  # an outcome keeps the ratings of this many of the strongest agents
 EXPERIMENT_CURVES_MAX = 9  # every node stores the state, so it has only this many loss curves of an experiment
 Report = Mapping[str, object]
-Record = TypeVar("Record", bound=BaseModel)
 
 logger = logging.getLogger(__name__)
 
@@ -140,7 +138,7 @@ def _parse_anchored_ratings(done: dict[str, object]) -> list[tasks.AgentRating]:
     return [_parse_record(rating, tasks.AgentRating) for rating in measured][:RATINGS_MAX]
 
 
-def _parse_record(report: Report, record: type[Record]) -> Record:
+def _parse_record[Record: BaseModel](report: Report, record: type[Record]) -> Record:
     """Validate those fields of a report that the record has."""
     return record.model_validate({name: value for name, value in report.items() if name in record.model_fields})
 

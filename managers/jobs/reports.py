@@ -65,7 +65,7 @@ def parse_report(line: OutputLine) -> JobMessage | None:
         return None
     try:
         value = json.loads(line.text)
-    except (ValueError, RecursionError):  # UnicodeDecodeError is a ValueError
+    except ValueError, RecursionError:  # UnicodeDecodeError is a ValueError
         return None
     return value if isinstance(value, dict) and isinstance(value.get("event"), str) else None
 

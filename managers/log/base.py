@@ -7,27 +7,23 @@ Only for the event loop's thread.
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from ringrift_core.errors import PreconditionError
 
-S = TypeVar("S")
-R = TypeVar("R")
-T = TypeVar("T")
-R_co = TypeVar("R_co", covariant=True)
-Listener = Callable[[S, S, R], None]
-RecordListener = Callable[[int, bytes], None]
-SnapshotListener = Callable[[int, S, S], None]
+type Listener[S, R] = Callable[[S, S, R], None]
+type RecordListener = Callable[[int, bytes], None]
+type SnapshotListener[S] = Callable[[int, S, S], None]
 LISTENERS_MAX = 16  # limit for each kind of listener, since they run on the event loop after every record
 
 
-class StateMachineProtocol(Protocol[S, R_co]):
+class StateMachineProtocol[S, R](Protocol):
     """The state machine that gives records their meaning. States are immutable, so any thread may read them."""
 
     def initial(self) -> S:
         """The state before the first record."""
 
-    def apply(self, state: S, command: bytes) -> tuple[S, R_co]:
+    def apply(self, state: S, command: bytes) -> tuple[S, R]:
         """Return the next state and the result; never raises, whatever the bytes are."""
 
     def dump(self, state: S) -> bytes:
@@ -37,7 +33,7 @@ class StateMachineProtocol(Protocol[S, R_co]):
         """Decode a snapshot; StorageError when it is invalid."""
 
 
-class ConsensusBase(Generic[S, R]):
+class ConsensusBase[S, R]:
     """The latest state of a state machine, its version and its listeners."""
 
     def __init__(self, machine: StateMachineProtocol[S, R]) -> None:
@@ -118,7 +114,7 @@ class ConsensusBase(Generic[S, R]):
         self._version_changed = asyncio.Event()
 
 
-def _add_listener(listeners: list[T], listener: T) -> None:
+def _add_listener[T](listeners: list[T], listener: T) -> None:
     if len(listeners) >= LISTENERS_MAX:
         raise PreconditionError(f"at most {LISTENERS_MAX} listeners are allowed")
     listeners.append(listener)

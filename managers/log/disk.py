@@ -187,7 +187,7 @@ class DiskFolder:
 def _describe_lock_holder(lock: int) -> str:
     try:
         pid, _, host = os.pread(lock, 300, 0).decode("ascii").strip().partition(" ")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         pid = ""
         host = ""
     if not (pid.isdecimal() and host.isprintable()):

@@ -136,7 +136,7 @@ class DurableLog:
         for _ in self.compaction(self._last, lambda: state):
             pass
 
-    def compaction(self, number: int, dump: Callable[[], bytes]) -> Generator[None, None, None]:
+    def compaction(self, number: int, dump: Callable[[], bytes]) -> Generator[None]:
         """Write a snapshot of the state after record `number`, step by step; records may be appended between steps.
 
         The previous snapshot and the records after it are kept. StorageError when the disk fails, PreconditionError

@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from types import TracebackType
-from typing import Generic, Self, TypeVar
+from typing import Self
 
 from managers.log.base import ConsensusBase, Listener, StateMachineProtocol
 from managers.log.durable_log import DurableLog
@@ -22,9 +22,6 @@ from managers.state.ports import BusyError, Consensus
 from managers.state.schema_header import read_finalize_target
 from ringrift_core.errors import InvalidArgumentError, RulesError, StorageError
 
-S = TypeVar("S")
-R = TypeVar("R")
-T = TypeVar("T")
 SLOW_S = 30.0  # a write that takes longer is reported as `write_problem`
 READ_BACK_MAX = 2000  # how many of the last records are passed to `read_back` at the start
 LOGGER = logging.getLogger(__name__)
@@ -42,14 +39,14 @@ class LogWriteLimits:
 
 
 @dataclass(slots=True)
-class PendingCommand(Generic[R]):
+class PendingCommand[R]:
     """A command and the future that its proposer awaits."""
 
     command: bytes
     result: asyncio.Future[R]
 
 
-class LocalConsensus(ConsensusBase[S, R], Consensus[S, R]):
+class LocalConsensus[S, R](ConsensusBase[S, R], Consensus[S, R]):
     """The consensus of a cluster of one; `async with` reads the log back and then accepts commands.
 
     Without a log the state is kept in memory only. Once closed it cannot be opened again. The machine and the listeners
@@ -76,7 +73,7 @@ class LocalConsensus(ConsensusBase[S, R], Consensus[S, R]):
         self._serving = False
         self._writer = ThreadPoolExecutor(1, "log-writer")
         self._tasks = asyncio.TaskGroup()
-        self._compaction: Generator[None, None, None] | None = None
+        self._compaction: Generator[None] | None = None
         self._compact_from = 0  # no snapshot is attempted before this version
 
     @property
@@ -211,7 +208,7 @@ class LocalConsensus(ConsensusBase[S, R], Consensus[S, R]):
         try:
             if not await self._run_in_writer(partial(_run_next_step, self._compaction)):
                 self._compaction = None
-        except (StorageError, RulesError):
+        except StorageError, RulesError:
             LOGGER.exception("the snapshot could not be written; the log will keep growing until the next attempt")
             self._compaction = None
             self._compact_from = self._version + self._settings.compact_records
@@ -247,7 +244,7 @@ class LocalConsensus(ConsensusBase[S, R], Consensus[S, R]):
         assert self._log is not None
         self._log.close()
 
-    async def _run_in_writer(self, call: Callable[[], T]) -> T:
+    async def _run_in_writer[T](self, call: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._writer, call)
 
 
@@ -256,12 +253,12 @@ def _append_commands(log: DurableLog, commands: list[bytes]) -> None:
     log.append(commands)
 
 
-def _run_next_step(steps: Generator[None, None, None]) -> bool:
+def _run_next_step(steps: Generator[None]) -> bool:
     """Run the next step; False when there is none left."""
     return any(True for _ in steps)
 
 
-def _fail_proposals(proposals: Iterable[PendingCommand[R]], reason: str) -> None:
+def _fail_proposals[R](proposals: Iterable[PendingCommand[R]], reason: str) -> None:
     for proposal in proposals:
         if not proposal.result.done():
             proposal.result.set_exception(StorageError(reason))

@@ -38,5 +38,5 @@ def read_boot_id(root: Path = FS_ROOT) -> str:
 def _read_text(path: Path) -> str:
     try:
         return path.read_text(encoding="utf-8")
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return ""

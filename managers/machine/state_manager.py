@@ -20,7 +20,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from managers.machine import node_store
 from managers.runtime.circuit_breaker import StoredCircuit
@@ -34,7 +34,6 @@ CALL_TIMEOUT_S = 30.0  # a disk that takes longer for one call is considered bro
 OPEN_S = 60.0
 CLOSE_S = 10.0  # waiting calls get this long to finish when the file is closed
 
-T = TypeVar("T")
 logger = logging.getLogger(__name__)
 
 
@@ -166,7 +165,7 @@ class StateManager:
     async def _write(self, action: node_store.StoreAction) -> None:
         await self._submit_and_wait(action=action, read=None)
 
-    async def _read(self, read: Callable[[node_store.NodeStore], T]) -> T:
+    async def _read[T](self, read: Callable[[node_store.NodeStore], T]) -> T:
         result: T = await self._submit_and_wait(action=None, read=read)
         return result
 

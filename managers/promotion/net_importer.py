@@ -11,7 +11,6 @@ import sys
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TypeVar
 
 from pydantic import ValidationError
 
@@ -30,6 +29,7 @@ from ringrift_core.players.names import EXPERT, EXPERT_V2, EXPERTS, expert_net_p
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.checkpoint_import import ADAPT, RECHECK, AdmittedNet, register_verified_net
 from ringrift_core.registry.model_files import SIZE_MAX, file_sha256
+from ringrift_core.storage import exists
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.registry")
 VERSION = re.compile("versions/([0-9a-f]{64})[.]pth")  # a net of the registry, below `models/`
@@ -39,8 +39,6 @@ READ_S = 180.0  # timeout for reading one net; importing torch takes most of it 
 TEXT_CHARS_MAX = 500
 NEW_NETS_SCHEMA = 2  # releases with this state schema read nets of version 2, and of any size
 logger = logging.getLogger(__name__)
-
-T = TypeVar("T")
 
 
 class NetImporter:
@@ -141,7 +139,7 @@ class NetImporter:
         if missing_digest is not None:
             await self.inputs.fetch_net(str(key), missing_digest, self._holders.get(missing_digest))
 
-    async def _run_in_thread_locked(self, read: Callable[..., T], *arguments: object) -> T:
+    async def _run_in_thread_locked[T](self, read: Callable[..., T], *arguments: object) -> T:
         """Run one read at a time in a thread.
 
         The lock is held until the thread ends, even if the caller is cancelled.
@@ -151,7 +149,7 @@ class NetImporter:
         reading.add_done_callback(self._release_lock)
         return await asyncio.shield(reading)
 
-    def _release_lock(self, reading: asyncio.Future[T]) -> None:
+    def _release_lock[T](self, reading: asyncio.Future[T]) -> None:
         self._lock.release()
         if not reading.cancelled():
             reading.exception()  # keeps asyncio from logging the error if the caller is gone
@@ -292,8 +290,8 @@ def resolve_model_path(folder: NodeFolder, model_path: str, key: ConfigKey | Non
         requested = (folder.root if requested.parts[:1] == (folder.models.name,) else folder.models) / requested
     try:
         path = requested.resolve()
-        size_bytes = path.stat().st_size if path.is_file() else None
-    except (OSError, RuntimeError, ValueError):  # a path that is too long, a loop of links, or an invalid name
+        size_bytes = path.stat().st_size if exists(path) and path.is_file() else None
+    except StorageError, OSError, ValueError:  # a path that is too long, a loop of links, or an invalid name
         raise InvalidArgumentError(f"{model_path[:TEXT_CHARS_MAX]!r} is not a path") from None
 
     if models not in path.parents:

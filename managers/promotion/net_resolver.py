@@ -9,7 +9,7 @@ import unicodedata
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain, count
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from managers.state.records.learners import Learner
 from managers.state.records.net_labels import NAME_CHARS_MAX
@@ -63,9 +63,6 @@ class ListedNet(Protocol):
         """Its role, as `net_role` returns it."""
 
 
-NetT = TypeVar("NetT", bound=ListedNet)
-
-
 @dataclass(frozen=True, slots=True)
 class KnownNet:
     """A ListedNet that is taken from the state."""
@@ -87,7 +84,7 @@ def list_known_nets(learner: Learner, versions: Mapping[str, int] | None = None)
     ]
 
 
-def resolve_net(nets: Sequence[NetT], typed: str, preferred_games: Collection[str] = ()) -> NetT:
+def resolve_net[NetT: ListedNet](nets: Sequence[NetT], typed: str, preferred_games: Collection[str] = ()) -> NetT:
     """Find the net that a user's text means. Reads the disk if the text names a bundled net.
 
     Raises UnknownNetError if no net matches, and AmbiguousNetError if several do.
@@ -102,7 +99,7 @@ def resolve_net(nets: Sequence[NetT], typed: str, preferred_games: Collection[st
     return matches[0]
 
 
-def match_nets(nets: Sequence[NetT], typed: str) -> list[NetT]:
+def match_nets[NetT: ListedNet](nets: Sequence[NetT], typed: str) -> list[NetT]:
     """Return all nets that a user's text may mean. Reads the disk if the text names a bundled net."""
     return _match_name(nets, typed) or _match_keyword(nets, normalize_keyword(typed))
 
@@ -166,13 +163,13 @@ def _is_reserved(name: str) -> bool:
     return RESERVED_NAME.fullmatch(net) is not None
 
 
-def _match_name(nets: Sequence[NetT], typed: str) -> list[NetT]:
+def _match_name[NetT: ListedNet](nets: Sequence[NetT], typed: str) -> list[NetT]:
     named_nets = [net for net in nets if net.name]
     exact_matches = [net for net in named_nets if net.name == unicodedata.normalize("NFC", typed)]
     return exact_matches or [net for net in named_nets if normalize_keyword(net.name) == normalize_keyword(typed)]
 
 
-def _match_keyword(nets: Sequence[NetT], keyword: str) -> list[NetT]:
+def _match_keyword[NetT: ListedNet](nets: Sequence[NetT], keyword: str) -> list[NetT]:
     if keyword in EXPERTS:
         games = {net.game for net in nets}
         digests = {file_sha256(expert_net_path(ConfigKey.parse(game), keyword)) for game in games}

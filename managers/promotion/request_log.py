@@ -46,7 +46,7 @@ class RequestLog:
         """Load the stored log. An unreadable one is left alone, so that its positions are not given out again."""
         try:
             self.accepted = await asyncio.to_thread(_read_log, file)
-        except (StorageError, ValidationError):
+        except StorageError, ValidationError:
             logger.warning("%s cannot be read, so promotion requests get long numbers; delete it to start again", file)
             return
         self._file = file

@@ -2,15 +2,12 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import TypeVar
 
 PATIENCE_S = 1.0  # the wait before the first check, because `why_impossible` may be outdated
 CHECK_S = 0.1  # the time between further checks
-T = TypeVar("T")
-R = TypeVar("R")
 
 
-async def await_unless_impossible(
+async def await_unless_impossible[T](
     work: Coroutine[None, None, T], why_impossible: Callable[[], str], limit_s: float
 ) -> T:
     """Return the result of `work`, or cancel it and raise a TimeoutError that says why.
@@ -48,7 +45,7 @@ async def exit_task_group(group: asyncio.TaskGroup, error: BaseException | None)
         await group.__aexit__(None, None, None)
 
 
-async def run_shielded(step: Awaitable[R]) -> R:
+async def run_shielded[R](step: Awaitable[R]) -> R:
     """Return the result of `step`. A cancellation that arrives meanwhile is raised when the step has ended.
 
     For short steps that must not be left half done, such as starting or reaping a child process.

@@ -17,7 +17,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from subprocess import DEVNULL, PIPE, CompletedProcess
-from typing import IO, TypeAlias, TypedDict, Unpack
+from typing import IO, TypedDict, Unpack
 
 from ringrift_core.config.environment import copy_environment, without_secrets
 
@@ -26,7 +26,7 @@ OOM_SCORE = "600"  # a worker's oom_score_adj; the maximum is 1000
 LINE_BYTES_MAX = 1 << 20  # the longest line that the event loop reads from a child
 REAP_S = 5.0  # how long the event loop waits for a killed child; one that waits for a dead drive cannot end
 
-ChildProcess: TypeAlias = subprocess.Popen[bytes]  # noqa: TID251
+type ChildProcess = subprocess.Popen[bytes]  # noqa: TID251
 
 
 class StartOptions(TypedDict, total=False):

@@ -6,7 +6,7 @@ LiveSettings, never a `Settings` or a cluster-wide value; `derive_cached` rebuil
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import TypeVar, cast
+from typing import cast
 
 from managers.runtime.condition import Condition, ConditionType
 from managers.state.cluster_state import ClusterState
@@ -16,8 +16,6 @@ from ringrift_core.config import setting_scopes
 from ringrift_core.config.schema import Settings
 
 PLAYED_RECENTLY_S = 3600.0
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +72,7 @@ class LiveSettings:
         remedy = f"upgrade {node}, or run `ringrift config unset {key}`. Defaults apply until then ({reason})"
         return (Condition(type=ConditionType.SETTINGS_UNUSABLE, message=text, remedy=remedy, node=node),)
 
-    def derive_cached(self, factory: Callable[[Settings], T]) -> T:
+    def derive_cached[T](self, factory: Callable[[Settings], T]) -> T:
         """Return `factory(current)`, cached until the settings change. Pass a class or a method, not a new lambda."""
         snapshot = self._refresh()
         if factory not in snapshot.derived:

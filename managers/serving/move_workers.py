@@ -228,7 +228,7 @@ class MoveWorkerPool:
                     request.watchdog.cancel()
                     if not request.response.done():
                         request.response.set_result(response)
-        except (ValueError, OSError, asyncio.IncompleteReadError):
+        except ValueError, OSError, asyncio.IncompleteReadError:
             log_hint = "" if self._log is None else f"; see {self._log}"
             raise StorageError(f"worker {worker.process.pid} has failed{log_hint}") from None
         finally:

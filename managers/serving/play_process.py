@@ -148,7 +148,7 @@ class PlayProcessClient:
             try:
                 status, size = map(int, header.split())
                 content = await reader.readexactly(size)
-            except (ValueError, asyncio.IncompleteReadError, ConnectionError):
+            except ValueError, asyncio.IncompleteReadError, ConnectionError:
                 reason = f"the game server failed, and games in progress are lost; see {self._log}"
                 raise StorageError(reason) from None
             self._responded_at = time.monotonic()

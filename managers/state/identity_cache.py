@@ -6,13 +6,11 @@ for as long as its table is the same object. `cached_property` cannot do this, b
 
 from collections.abc import Callable
 from functools import wraps
-from typing import TypeVar
-
-TableT = TypeVar("TableT")
-ResultT = TypeVar("ResultT")
 
 
-def cache_by_identity(size_max: int) -> Callable[[Callable[[TableT], ResultT]], Callable[[TableT], ResultT]]:
+def cache_by_identity[TableT, ResultT](
+    size_max: int,
+) -> Callable[[Callable[[TableT], ResultT]], Callable[[TableT], ResultT]]:
     """Cache a function of one argument that is never modified. The cache is thread-safe, and is emptied when full."""
 
     def decorate(compute: Callable[[TableT], ResultT]) -> Callable[[TableT], ResultT]:

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from typing import TYPE_CHECKING, Protocol
 
 from ringrift_core.errors import InvalidArgumentError, RingriftError
 
@@ -13,8 +13,6 @@ if TYPE_CHECKING:
     from managers.state.cluster_state import ClusterState
     from managers.state.records.jobs import Job
 
-S_co = TypeVar("S_co", covariant=True)  # the replicated state, an immutable value
-R_co = TypeVar("R_co", covariant=True)  # the result of applying one command, for its proposer
 JOB_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,99}")  # also the name of files
 GPU_NAME = re.compile(r"[0-9]{1,3}|(GPU|MIG)-[A-Za-z0-9/-]{1,120}")
 JobMessage = dict[str, object]  # one JSON line of a job, with at least a text "event" (docs/formats/job.md)
@@ -32,18 +30,18 @@ class StateSource(Protocol):
         """The replicated state now."""
 
 
-class Consensus(Protocol[S_co, R_co]):
-    """A replicated state, changed by commands (bytes) that every node applies in the same order."""
+class Consensus[S, R](Protocol):
+    """An immutable, replicated state S. Every node applies the same commands (bytes); a proposer gets the result R."""
 
     @property
-    def state(self) -> S_co:
+    def state(self) -> S:
         """The state after the latest command that was applied on this node."""
 
     @property
     def version(self) -> int:
         """How many commands have led to `state`, counted from the beginning of the log."""
 
-    async def propose(self, body: bytes, timeout_s: float) -> R_co:
+    async def propose(self, body: bytes, timeout_s: float) -> R:
         """Append a command to the log and return its result, once it is durable and applied here.
 
         Raises InvalidArgumentError if the command is too large, BusyError if too many are waiting, and StorageError if
@@ -55,7 +53,7 @@ class Consensus(Protocol[S_co, R_co]):
         """Wait up to `timeout_s` until the version exceeds the given one; return the version in any case."""
 
 
-class LeaderAwareConsensus(Consensus[S_co, R_co], Protocol[S_co, R_co]):
+class LeaderAwareConsensus[S, R](Consensus[S, R], Protocol):
     """A consensus that also reports whether this node leads and why commands cannot be written."""
 
     @property
@@ -66,10 +64,10 @@ class LeaderAwareConsensus(Consensus[S_co, R_co], Protocol[S_co, R_co]):
     def write_problem(self) -> str:
         """Why commands cannot be written now; "" when no problem is known."""
 
-    def on_applied(self, listener: Callable[[S_co, S_co, R_co], None]) -> None:
+    def on_applied(self, listener: Callable[[S, S, R], None]) -> None:
         """Call `listener` with the states before and after, and the result, of each command applied from now on."""
 
-    def on_snapshot(self, listener: Callable[[int, S_co, S_co], None]) -> None:
+    def on_snapshot(self, listener: Callable[[int, S, S], None]) -> None:
         """Call `listener` with the old version, the old state and the new state when a snapshot replaces the state."""
 
 

@@ -36,7 +36,7 @@ def read_finalize_target(command: bytes) -> int:
         return 1
     try:
         fields = json.loads(command)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return 1
     match fields:
         case {"body": {"kind": "finalize", "schema_version": int(schema)}}:

@@ -3,8 +3,6 @@
 A request that another node has signed is handled locally, so that queries cannot loop.
 """
 
-from typing import TypeVar
-
 from aiohttp import web
 from pydantic import BaseModel, ValidationError
 
@@ -16,8 +14,6 @@ from p2p.transport.server.error_responses import RequestError
 
 QUERY_TIMEOUT_S = 5.0
 RESPONSE_BYTES_MAX = 16 << 20
-
-ResponseT = TypeVar("ResponseT", bound=BaseModel)
 
 
 class PeerQueryForwarder:
@@ -46,7 +42,7 @@ class PeerQueryForwarder:
         except CallError as error:
             raise RequestError(f"{node} has this information, but cannot be reached: {error}", 503) from None
 
-    async def fetch_record(
+    async def fetch_record[ResponseT: BaseModel](
         self, node: str, path: str, schema: type[ResponseT], timeout_s: float = QUERY_TIMEOUT_S
     ) -> ResponseT:
         """Like `fetch_bytes`, but parse the response as `schema`. Fields of newer releases are ignored."""

@@ -5,12 +5,10 @@ Fifty people who watch one game cost about as much as one.
 
 import asyncio
 from collections.abc import Callable, Coroutine, Hashable
-from typing import Any, Generic, TypeVar
-
-ResultT = TypeVar("ResultT")
+from typing import Any
 
 
-class SingleFlightCache(Generic[ResultT]):
+class SingleFlightCache[ResultT]:
     """Shares results that are being computed, and those of the last `ttl_s` seconds. Errors are shared as well."""
 
     def __init__(self, ttl_s: float) -> None:

@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Callable
-from typing import TypeVar
 
 from aiohttp import web
 from pydantic import BaseModel
@@ -11,8 +10,6 @@ from p2p.transport.server.json_io import raw_json_response
 
 CACHE_TTL_S = 1.0  # how long a list of nets or ratings is cached
 THREAD_S = 30.0  # time limit for a call in a thread, including the wait for a free thread
-
-T = TypeVar("T")
 
 
 class ResultCache:
@@ -23,7 +20,7 @@ class ResultCache:
         self._entries: dict[str, tuple[float, object, object]] = {}
         self._locks: dict[str, asyncio.Lock] = {}
 
-    async def get_or_compute(self, name: str, make: Callable[[], T], version: object = None) -> T:
+    async def get_or_compute[T](self, name: str, make: Callable[[], T], version: object = None) -> T:
         """Return the cached result for `name` if it is fresh and of this `version`, or else call `make` in a thread.
 
         Entries are never evicted, so use few names.
@@ -41,7 +38,7 @@ async def build_response_in_thread(make: Callable[[], BaseModel]) -> web.Respons
     return raw_json_response(await run_in_thread(lambda: make().model_dump_json()))
 
 
-async def run_in_thread(make: Callable[[], T]) -> T:
+async def run_in_thread[T](make: Callable[[], T]) -> T:
     """Call a function in a thread.
 
     Raises TimeoutError if it takes more than THREAD_S seconds.

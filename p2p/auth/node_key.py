@@ -73,7 +73,7 @@ def verify_signature(public: bytes, content: bytes, signature: bytes) -> bool:
     """
     try:
         Ed25519PublicKey.from_public_bytes(public).verify(signature, content)
-    except (InvalidSignature, ValueError):
+    except InvalidSignature, ValueError:
         return False
     return True
 

@@ -66,7 +66,7 @@ class DataFile:
         """
         copy = self.rebase_to_root(root)
         make_folder(copy.path.parent)
-        return all(map(copy_atomic, self.paths, copy.paths))
+        return all(map(copy_atomic, self.paths, copy.paths, strict=True))
 
     def _verify_content(self) -> None:
         match self.kind:

@@ -261,7 +261,7 @@ def _read_stored_state(target: Path, cluster_id: str) -> ClusterState | None:
     """Return the state in a backup, or None if it is damaged or of another cluster."""
     try:
         stored = StateMachine().load(storage.read_bounded(target / STATE, FILE_BYTES_MAX))
-    except (storage.UnreadableError, SchemaTooNewError):  # it may be intact
+    except storage.UnreadableError, SchemaTooNewError:  # it may be intact
         raise
     except StorageError as error:
         logger.warning("replacing the state in %s, which cannot be read: %s", target, error)

@@ -8,7 +8,7 @@ import json
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, TypeVar
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -34,7 +34,6 @@ if TYPE_CHECKING:
 
 TOKEN = "RINGRIFT_ADMIN_TOKEN"  # noqa: S105 - the name of the variable
 
-ResponseT = TypeVar("ResponseT", bound="BaseModel")
 UrlOption = Annotated[
     str | None,
     typer.Option(
@@ -119,7 +118,7 @@ def call_node(node: NodeTarget, path: str, method: str = "GET", body: Mapping[st
         raise
 
 
-def parse_response(schema: type[ResponseT], content: bytes) -> ResponseT:
+def parse_response[ResponseT: "BaseModel"](schema: type[ResponseT], content: bytes) -> ResponseT:
     """Parse a response as the client does. The client is imported late, so that `--help` needs no pydantic."""
     from p2p.transport.client import node_client
 

@@ -12,7 +12,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Future
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import TypeVar
 
 from pydantic import Field, ValidationError
 
@@ -35,7 +34,6 @@ FUTURE_SEQ = 10**17  # beyond any real seq, so a request for it returns only the
 NAME = "client"  # the source of events that a client publishes
 
 logger = logging.getLogger(__name__)
-T = TypeVar("T")
 
 
 class WireEvent(LenientResponseBase):
@@ -143,7 +141,7 @@ class EventFollower:
         """Stop following. A read in progress ends on its own."""
         self._closed.set()
 
-    def run_on_router_thread(self, function: Callable[[EventRouter], T]) -> T:
+    def run_on_router_thread[T](self, function: Callable[[EventRouter], T]) -> T:
         """Call a function with the router, on the router's thread, and return its result."""
         router, loop = self._ready.result(READY_S)
 

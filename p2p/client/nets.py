@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from http import HTTPStatus
 from pathlib import Path
-from typing import BinaryIO, TypeVar
+from typing import BinaryIO
 from urllib.parse import urlencode
 
 from pydantic import BaseModel
@@ -31,8 +31,6 @@ CHUNK_BYTES_MIN = 16 << 10
 RETRY_S = 1.0
 RETRIES_MAX = 30  # consecutive retries of a request; enough to outlast an election
 TRANSIENT = frozenset({HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.SERVICE_UNAVAILABLE})
-
-Response = TypeVar("Response", bound=BaseModel)
 
 
 def build_models_path(game: str | None, search: str | None) -> str:
@@ -175,7 +173,7 @@ class NetClient:
         task = GauntletTask.model_validate(job.spec, extra="ignore")
         return dry_run_result(task, GauntletOutcome.model_validate(job.outcome, extra="ignore"))
 
-    def _request_with_retries(
+    def _request_with_retries[Response: BaseModel](
         self, method: str, path: str, schema: type[Response], body: RequestBody = None, retry_status: int = 0
     ) -> Response:
         """Send an idempotent request, and repeat it after transient errors and after `retry_status`."""
@@ -189,7 +187,9 @@ class NetClient:
             time.sleep(RETRY_S)
         return self._request(method, path, schema, body)
 
-    def _request(self, method: str, path: str, schema: type[Response], body: RequestBody = None) -> Response:
+    def _request[Response: BaseModel](
+        self, method: str, path: str, schema: type[Response], body: RequestBody = None
+    ) -> Response:
         return parse_response(schema, self._node.request(method, path, body))
 
 

@@ -9,7 +9,6 @@ import sys
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from pydantic import ValidationError
 
@@ -29,11 +28,9 @@ RINGRIFT = (sys.executable, "-P", "-c", "from p2p.cli.main import main; main()")
 PROMOTE = (*RINGRIFT, "promote", "--dry-run", "--json")
 POLL_S = 2.0  # pause between two polls of a job
 
-ResultT = TypeVar("ResultT", PromotionResult, SyncResponse, JobResponse, ExportResponse)
-
 
 @dataclass(frozen=True, slots=True)
-class ActionResult(Generic[ResultT]):
+class ActionResult[ResultT: (PromotionResult, SyncResponse, JobResponse, ExportResponse)]:
     """The result of a step."""
 
     success: bool

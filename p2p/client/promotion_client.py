@@ -11,7 +11,7 @@ import json
 from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from pydantic import BaseModel
 
@@ -43,7 +43,6 @@ UNAVAILABLE = 503  # HTTP status while there is no leader
 REQUEST_S = 60.0  # time limit for a response: the leader may have to write the command and install a net first
 
 ShowMessage = Callable[[str], None]  # prints a message
-ResponseT = TypeVar("ResponseT", bound=BaseModel)
 
 
 class NodeCaller(Protocol):
@@ -166,5 +165,5 @@ class PromotionClient:
             await asyncio.sleep(POLL_S)
 
 
-def _parse_response(response: object, schema: type[ResponseT]) -> ResponseT:
+def _parse_response[ResponseT: BaseModel](response: object, schema: type[ResponseT]) -> ResponseT:
     return parse_response(schema, json.dumps(response).encode())

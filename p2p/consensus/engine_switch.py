@@ -10,23 +10,19 @@ from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from dataclasses import dataclass
 from types import TracebackType
-from typing import Generic, Protocol, Self, TypeVar
+from typing import Protocol, Self
 
 from managers.log.base import LISTENERS_MAX, Listener, RecordListener, SnapshotListener
 from managers.runtime.cancellation import exit_task_group
 from managers.state.ports import LeaderAwareConsensus
 from ringrift_core.errors import PreconditionError, StorageError
 
-S = TypeVar("S")
-R = TypeVar("R")
-S_co = TypeVar("S_co", covariant=True)
-R_co = TypeVar("R_co", covariant=True)
 STEP_S = 1.0  # longest wait before `changed` checks for a new engine
 SWITCH_GRACE_S = 10.0  # only a change that takes longer is reported as a problem
 CHANGING = "this node is switching consensus modes; try again"
 
 
-class ConsensusEngine(LeaderAwareConsensus[S_co, R_co], AbstractAsyncContextManager[object], Protocol[S_co, R_co]):
+class ConsensusEngine[S, R](LeaderAwareConsensus[S, R], AbstractAsyncContextManager[object], Protocol):
     """An implementation of the consensus; it runs inside `async with`."""
 
     def on_record(self, listener: RecordListener) -> None:
@@ -34,7 +30,7 @@ class ConsensusEngine(LeaderAwareConsensus[S_co, R_co], AbstractAsyncContextMana
 
 
 @dataclass(frozen=True, slots=True)
-class EngineSwitchRequest(Generic[S, R]):
+class EngineSwitchRequest[S, R]:
     """A request for another engine."""
 
     make: Callable[[int, S], ConsensusEngine[S, R]]  # gets the version and state at which the present engine ended
@@ -42,7 +38,7 @@ class EngineSwitchRequest(Generic[S, R]):
     done: asyncio.Future[None]
 
 
-class ConsensusSwitch(Generic[S, R]):
+class ConsensusSwitch[S, R]:
     """A `LeaderAwareConsensus` whose engine can be replaced; it runs inside `async with`.
 
     The block is cancelled, and the node stops, when an engine fails or a new one cannot start.

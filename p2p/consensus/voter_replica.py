@@ -13,7 +13,7 @@ from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import TracebackType
-from typing import Self, TypeVar, assert_never
+from typing import Self, assert_never
 
 from managers.log.base import ConsensusBase, Listener, StateMachineProtocol
 from managers.runtime.cancellation import exit_task_group
@@ -28,8 +28,6 @@ from p2p.consensus.recent_divergences import RecentDivergences
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import PreconditionError, RulesError, StorageError
 
-S = TypeVar("S")
-R = TypeVar("R")
 APPLY_BATCH = 64  # records applied before other tasks get a turn on the loop
 RESTART_MIN_S = 0.1  # the first pause before a raft process is restarted; it doubles each time
 RESTART_MAX_S = 5.0
@@ -70,7 +68,7 @@ class _RaftProcessStatus:
     installing: pipe_messages.SnapshotAssembler = field(default_factory=pipe_messages.SnapshotAssembler)
 
 
-class RaftConsensus(ConsensusBase[S, R], Consensus[S, R]):
+class RaftConsensus[S, R](ConsensusBase[S, R], Consensus[S, R]):
     """The replicated state at one voter; `async with` starts its raft process and keeps one running.
 
     It can be entered once. Entering raises StorageError when the raft process cannot work here. The `async with` block
@@ -400,7 +398,7 @@ class RaftConsensus(ConsensusBase[S, R], Consensus[S, R]):
     async def _dump_state_for_raft(self, child: RaftChildProcess, version: int, state: S) -> None:
         try:
             snapshot = await asyncio.to_thread(self._machine.dump, state)
-        except (StorageError, RulesError):
+        except StorageError, RulesError:
             logger.exception("could not create a snapshot; the voters' log will keep growing")
             child.send(pipe_messages.SnapshotUnavailable(version))
             return

@@ -15,6 +15,7 @@ function renderCodeSpans(child) {
   return h('span', null, child.split(CODE_SPAN).map((part, index) => (index % 2 ? h('code', { class: 'mono' }, part) : part)));
 }
 
+/** @type {(strings: TemplateStringsArray, ...values: any[]) => any} */
 export const html = htm.bind((tag, props, ...children) => {
   const isProse = typeof tag === 'string' && !VERBATIM_TAGS.has(tag);
   return h(tag, props, ...(isProse ? renderCodeSpans(children) : children));

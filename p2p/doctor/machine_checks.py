@@ -15,9 +15,9 @@ MEMORY_WARN = 0.10  # share of the memory that is free
 MEMORY_FAIL = 0.03  # below it no job is started (managers/machine/resource_monitor.py)
 FILES_WARN = 1024
 FILES_FAIL = 256  # a node may need this many for its connections alone
-PYTHON_MIN = (3, 11)
+PYTHON_MIN = (3, 14)
 PYTHON_MAX = (3, 14)
-TORCH_MIN = (2, 10)  # as in pyproject.toml: earlier versions have known flaws
+TORCH_MIN = (2, 14)  # as in pyproject.toml
 INSTALL_TORCH = f"pip install 'torch>={TORCH_MIN[0]}.{TORCH_MIN[1]}'"
 REINSTALL = "install RingRift in a new environment with the PyTorch build for this machine (docs/guide/install.md)"
 DRIVER_MIN = {12: 525, 13: 580}  # by major version of CUDA
@@ -111,7 +111,7 @@ def check_python(facts: probed.LibraryFacts) -> Condition:
     """Whether Python is supported and can load the libraries of jobs."""
     version = ".".join(map(str, facts.python))
     text = f"Python {version}, RingRift {facts.ringrift}"
-    advice = "install Python {}.{} to {}.{}".format(*PYTHON_MIN, *PYTHON_MAX)
+    advice = "install Python {}.{}".format(*PYTHON_MAX)
     if facts.python[:2] < PYTHON_MIN:
         return fail("python", text, advice)
     if facts.timed_out:

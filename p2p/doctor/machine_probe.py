@@ -10,7 +10,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from time import perf_counter
-from typing import TypeVar
 
 from pydantic import ValidationError
 
@@ -39,7 +38,6 @@ SYNC_BYTES = 4096
 TIMEX_WORDS = 64  # buffer size in 8-byte words; the kernel's struct timex is smaller
 TIME_ERROR = 5  # result of adjtimex if the clock is not synchronised
 TAIL_CHARS = 300
-F = TypeVar("F", bound=FactModel)
 
 
 def probe_disk(folder: Path, floor_gb: float, clock: Callable[[], float] = perf_counter) -> DiskFacts:
@@ -111,7 +109,7 @@ def is_clock_synchronised() -> bool | None:
     """Whether the clock is synchronised with a time source, according to the kernel; None if it does not say."""
     try:
         adjtimex = ctypes.CDLL(None, use_errno=True).adjtimex
-    except (OSError, AttributeError):
+    except OSError, AttributeError:
         return None
     status = adjtimex(ctypes.byref((ctypes.c_uint64 * TIMEX_WORDS)()))  # a zeroed struct only reads the state
     return None if status < 0 else status != TIME_ERROR
@@ -157,7 +155,7 @@ def probe_folder(folder: Path, *, held: bool) -> DataFolderFacts:
     return _probe_in_subprocess(default_facts, arguments) if folder.exists() else default_facts
 
 
-def _probe_in_subprocess(blank: F, arguments: list[str]) -> F:
+def _probe_in_subprocess[F: FactModel](blank: F, arguments: list[str]) -> F:
     """Run `python -m p2p.doctor` and return the facts that it prints; if it fails, `blank` with the reason."""
     command = [sys.executable, "-P", "-m", "p2p.doctor", *arguments]
     try:

@@ -131,7 +131,7 @@ def adopt_running_node_settings(settings: Settings, folder: Path, pid: int) -> S
         values = {name: tuple(value) if isinstance(value, list) else value for name, value in section.items()}
         node = NodeSettings.model_validate(values)
         working_dir = Path(psutil.Process(pid).cwd())
-    except (ValidationError, psutil.Error, OSError):
+    except ValidationError, psutil.Error, OSError:
         return settings
     absolute_paths = {name: working_dir / path for name in FILES if (path := getattr(node, name)) is not None}
     return settings.model_copy(update={"node": node.model_copy(update=absolute_paths)})
@@ -175,7 +175,7 @@ def _add_port_owner(facts: PortFacts, pid: int | None) -> PortFacts:
         if owner_pid is None:
             return facts
         return facts.model_copy(update={"by": f"process {owner_pid}, {psutil.Process(owner_pid).name()}"})
-    except (psutil.Error, OSError):
+    except psutil.Error, OSError:
         return facts
 
 
@@ -227,7 +227,7 @@ def probe_host_and_tls(settings: Settings) -> ListenHostAndTlsFacts:
 def _parse_json_object(content: bytes) -> dict[str, object]:
     try:
         document = json.loads(content)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         document = None
     if not isinstance(document, dict):
         raise RingriftError("it sent a response that this version does not understand; restart it")

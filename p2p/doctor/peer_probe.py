@@ -117,7 +117,7 @@ async def fetch_cluster_id(http: HttpClient, address: str, token: str | None) ->
             info = NodeInfo.model_validate_json(await _read_body(reply))
     except TimeoutError:
         raise
-    except (aiohttp.ClientError, OSError, ValidationError):
+    except aiohttp.ClientError, OSError, ValidationError:
         return ""
     return info.cluster_id or ("" if info.adopted is None else info.adopted.cluster_id)
 
@@ -131,7 +131,7 @@ async def diff_settings_with_peer(http: HttpClient, address: str, token: str | N
         in_force = parse_config_response(content).with_defaults
     except TimeoutError:
         raise
-    except (aiohttp.ClientError, OSError, ValidationError):
+    except aiohttp.ClientError, OSError, ValidationError:
         return ""
     return one_line(describe_differences(find_overridden_values(explicit, in_force), in_force, "cluster"))
 
@@ -147,7 +147,7 @@ async def _read_body(response: aiohttp.ClientResponse) -> bytes:
 def _parse_health_status(content: bytes) -> str:
     try:
         document = json.loads(content)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return ""
     status = document.get("status") if isinstance(document, dict) else None
     return status if isinstance(status, str) else ""
@@ -163,5 +163,5 @@ def _clock_offset_s(date: str, at_s: float) -> float | None:
     """How far the clock that wrote a Date header is ahead of ours; None if the header is invalid."""
     try:
         return parsedate_to_datetime(date).timestamp() + HALF_SECOND - at_s
-    except (ValueError, TypeError, OverflowError):
+    except ValueError, TypeError, OverflowError:
         return None

@@ -18,7 +18,7 @@ def probe_torch_gpu_support() -> dict[str, object]:
             (torch.cuda.get_device_name(index), torch.cuda.get_device_capability(index))
             for index in range(torch.cuda.device_count() if architectures else 0)
         ]
-    except (RuntimeError, torch.cuda.DeferredCudaCallError):
+    except RuntimeError, torch.cuda.DeferredCudaCallError:
         return facts | {"cuda": False}
     unsupported = (
         f"{name} (compute capability {major}.{minor})"

@@ -188,7 +188,7 @@ class FileCatalogue:
     def _build_net_file_ref(self, path: Path) -> FileRef | None:
         try:
             game = str(self._registry.find(path.stem).key) if len(path.stem) == 64 else None
-        except (RulesError, StorageError):
+        except RulesError, StorageError:
             return None
         return None if game is None else self._compute_ref("net", game, path, NET_CHUNK_BYTES)
 

@@ -1,7 +1,6 @@
 """The events that `GossipProtocol.step` takes, and the effects that it returns, to be carried out in order."""
 
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from p2p.gossip.member_record import MemberStatus, NodeMetadata, SignedRecord
 
@@ -52,7 +51,7 @@ class LeaveRequested:
     """The node leaves the cluster cleanly. Send the frames that follow before closing the connections."""
 
 
-GossipEvent: TypeAlias = (
+type GossipEvent = (
     TimerTick | PeerConnected | PeerDisconnected | DialFailed | FrameReceived | OwnMetadataChanged | LeaveRequested
 )
 
@@ -114,6 +113,6 @@ class FrameRejected:
     reason: str
 
 
-GossipEffect: TypeAlias = (
+type GossipEffect = (
     SendFrame | DialPeer | DisconnectPeer | MemberChanged | IsolationChanged | OwnSessionSuperseded | FrameRejected
 )

@@ -7,7 +7,7 @@ ignore them and still pass them on.
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from enum import IntEnum
-from typing import NamedTuple, TypeAlias, TypeVar
+from typing import NamedTuple
 
 import msgpack
 
@@ -24,9 +24,8 @@ NUMBER_MAX = (1 << 62) - 1  # must not be lowered, because members of other rele
 FIELDS = 14
 RESERVED = (False, 0, 0)  # fields that no version reads; older nodes refuse a record without them
 
-Sign: TypeAlias = Callable[[bytes], bytes]
-Verify: TypeAlias = Callable[[str, bytes, bytes], bool]  # node, content, signature
-Choice = TypeVar("Choice", bound=IntEnum)
+type Sign = Callable[[bytes], bytes]
+type Verify = Callable[[str, bytes, bytes], bool]  # node, content, signature
 
 
 class MemberStatus(IntEnum):
@@ -174,7 +173,7 @@ def expect_bool(value: object) -> bool:
     return value
 
 
-def expect_enum(kind: type[Choice], value: object) -> Choice:
+def expect_enum[Choice: IntEnum](kind: type[Choice], value: object) -> Choice:
     """Check for a value of an enum."""
     number = expect_uint(value)
     try:

@@ -4,7 +4,7 @@ Who sent a frame is known from its connection, so frames carry neither a sender 
 """
 
 from collections.abc import Iterable, Iterator, Sequence
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import msgpack
 
@@ -100,7 +100,7 @@ class MemberVersionsInRange(NamedTuple):
     versions: tuple[MemberVersion, ...]
 
 
-Message: TypeAlias = Ping | Ack | PingReq | PingReqResult | UpdateBatch | BucketDigests | MemberVersionsInRange
+type Message = Ping | Ack | PingReq | PingReqResult | UpdateBatch | BucketDigests | MemberVersionsInRange
 # The numbers of the message types.
 CODES: dict[type, int] = {Ping: 0, Ack: 1, PingReq: 2, PingReqResult: 3}
 UPDATES = 4

@@ -13,7 +13,6 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
-from typing import TypeVar
 
 from managers.local_node import LocalNode
 from managers.pipeline import EVERYTHING, Pipeline
@@ -45,7 +44,6 @@ from ringrift_core.config.settings_catalog import all_settings, get_setting
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
 
-T = TypeVar("T")
 Record = Callable[[int], Awaitable[Join]]
 CHANGE_S = 30.0  # the limit for one wait for a change of the state
 INSTALL_CHECK_S = 1.0  # the time between two checks whether the last champion is installed
@@ -87,7 +85,7 @@ class StoppedBeforeJoinError(RingriftError):
     """A signal stopped the node before it had joined a cluster."""
 
 
-async def await_unless_stopped(work: Coroutine[None, None, T], stop: ShutdownState) -> T:
+async def await_unless_stopped[T](work: Coroutine[None, None, T], stop: ShutdownState) -> T:
     """Return the result of `work`. Raise StoppedBeforeJoinError if the node is told to stop first."""
     work_task = asyncio.ensure_future(work)
     stop_task = asyncio.ensure_future(stop.requested.wait())

@@ -3,12 +3,9 @@
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TypeVar
-
-Item = TypeVar("Item")
 
 
-async def run_concurrently(
+async def run_concurrently[Item](
     items: Sequence[Item], action: Callable[[Item], Awaitable[None]], workers: int, limit_s: float = math.inf
 ) -> None:
     """Run `action` on the items in order; those whose turn has not come after `limit_s` are skipped."""

@@ -19,7 +19,7 @@ from ringrift_core.errors import InvalidArgumentError
 
 PORT = 8770
 HOME = "/workspace"  # on the container's disk, which outlives a stop at Vast.ai but not at Runpod
-CUDA_MIN = 13.0  # the CUDA version that the builds of PyTorch in constraints.txt need
+CUDA_MIN = 13.0  # PyPI's PyTorch is built for CUDA 13, and runs with the drivers of all its minor versions
 LOST_MINUTES = "RENTAL_LOST_MINUTES"  # variable: `rental.lost_minutes`
 TUNNEL = "RENTAL_TUNNEL"  # variable: NODE@HOST:PORT, the node that a tunnel leads to and its entrance on the machine
 TUNNEL_HOST = "127.0.0.1"

@@ -7,7 +7,7 @@ alone, the others in groups, the leader last. If a node does not become healthy,
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from ringrift_core.errors import RingriftError
 
@@ -35,7 +35,6 @@ class RolloutTarget(Protocol):
 
 
 Show = Callable[[str], None]
-Done = TypeVar("Done")
 
 
 async def roll_out(machines: Sequence[RolloutTarget], address_of: Callable[[str], str], group: int, show: Show) -> bool:
@@ -90,7 +89,7 @@ async def _start_release(machine: RolloutTarget, coordinator: str) -> None:
     await machine.start_release(coordinator)
 
 
-async def _run_on_machines(
+async def _run_on_machines[Done](
     machines: Sequence[RolloutTarget], step: Callable[[RolloutTarget], Awaitable[Done]]
 ) -> tuple[dict[str, Done], list[str]]:
     """Run a step on all machines concurrently. Return the results by machine name, and the error messages."""

@@ -1,6 +1,7 @@
 """Runs commands as root on a machine over SSH."""
 
 import shlex
+from typing import Any
 
 import asyncssh
 
@@ -30,7 +31,7 @@ async def run_as_root(host: SshHost, command: str, content: bytes = b"", limit_s
     if is_key_encrypted and "SSH_AUTH_SOCK" not in copy_environment():
         raise SshCommandError(f"{host.name}: {_passphrase_advice(host)}")
 
-    options = {
+    options: dict[str, Any] = {
         "port": host.ssh_port,
         "username": host.ssh_user,
         # With None, asyncssh also tries the keys of the SSH agent.

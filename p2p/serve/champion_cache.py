@@ -138,7 +138,7 @@ class ChampionCache:
             if await asyncio.to_thread(self._origin_path.exists):
                 content = await asyncio.to_thread(read_bounded, self._origin_path, ORIGIN_BYTES_MAX)
                 self.cluster_id = CachedClusterId.model_validate_json(content).cluster_id
-        except (OSError, StorageError, ValidationError):
+        except OSError, StorageError, ValidationError:
             logger.warning("%s cannot be read, so a change of cluster is not detected at this start", self._origin_path)
 
     async def save(self) -> None:

@@ -6,7 +6,6 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from functools import partial
 from math import inf
-from typing import TypeVar
 
 import msgspec
 from aiohttp import web
@@ -50,7 +49,6 @@ UNSUPPORTED = {  # by the start of the path
     "/ai/cache": "this server has no per-game cache to clear",
 }
 
-Body = TypeVar("Body", bound=msgspec.Struct)
 
 logger = logging.getLogger(__name__)
 
@@ -167,7 +165,9 @@ class WebGameApi:
             raise InvalidArgumentError(msgspec.json.decode(response.content)["message"])
         return msgspec.json.decode(unwrap_worker_response(response), type=WebTaskResult)
 
-    async def _parse_body(self, request: web.Request, schema: type[Body], bytes_max: int = BODY_BYTES_MAX) -> Body:
+    async def _parse_body[Body: msgspec.Struct](
+        self, request: web.Request, schema: type[Body], bytes_max: int = BODY_BYTES_MAX
+    ) -> Body:
         size = bytes_max if request.content_length is None else request.content_length
         if size > bytes_max:
             raise RequestError(f"the request body exceeds the limit of {bytes_max / (1 << 20):g} MiB", 413)
@@ -186,7 +186,7 @@ class WebGameApi:
             return msgspec.json.decode(content, type=schema)
         except msgspec.ValidationError as error:
             raise RequestError("the request body has invalid fields", details=(str(error),)) from None
-        except (msgspec.DecodeError, UnicodeError, RecursionError):
+        except msgspec.DecodeError, UnicodeError, RecursionError:
             raise RequestError("the request body is not valid JSON") from None
         finally:
             self._uploads_bytes -= reserved_bytes

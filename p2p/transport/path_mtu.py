@@ -144,7 +144,7 @@ class PathMtuProbe:
                     response = await (reader.readexactly(RESPONSE_BYTES) if inward else reader.readline())
                 finally:
                     writer.transport.abort()
-        except (OSError, EOFError, ValueError):  # a timeout, a short response, a line without an end
+        except OSError, EOFError, ValueError:  # a timeout, a short response, a line without an end
             return False
         return response.startswith(b"HTTP/1.1 200")
 

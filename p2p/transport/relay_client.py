@@ -106,7 +106,7 @@ class RelayClient:
                     connection = await self.relay.claim_connection(node, lane)
                 else:
                     connection = await self._open_tunnel(relay, f"/cluster/relay/{node}?lane={lane}", lane)
-            except (signed_calls.CallError, RequestError, BusyError):
+            except signed_calls.CallError, RequestError, BusyError:
                 continue
             self._last_good_relay[node, lane] = relay
             return connection
@@ -149,7 +149,7 @@ class RelayClient:
                 if is_used:
                     serve(connection, relay)  # takes over the socket, so leaving the block does not close it
                 return is_used
-        except (signed_calls.CallError, OSError):
+        except signed_calls.CallError, OSError:
             return False
         finally:
             self._parked_by_relay[relay] -= 1

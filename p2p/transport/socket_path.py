@@ -119,7 +119,7 @@ def read_socket_record(data_dir: Path) -> SocketLocationRecord | None:
     """
     try:
         record = SocketLocationRecord.model_validate_json(read_bounded(data_dir / RECORD, RECORD_BYTES_MAX))
-    except (StorageError, ValidationError):
+    except StorageError, ValidationError:
         return None
     return record if Path(record.socket).name == socket_file_name(data_dir) else None
 

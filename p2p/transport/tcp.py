@@ -95,7 +95,7 @@ def read_round_trip_s(transport: asyncio.BaseTransport) -> float | None:
     option, offset, unit_s = TCP_INFO_FIELDS[sys.platform]
     try:
         (value,) = struct.unpack_from("I", connection.getsockopt(socket.IPPROTO_TCP, option, INFO_BYTES), offset)
-    except (OSError, struct.error):
+    except OSError, struct.error:
         return None
     return None if value == NOT_MEASURED else int(value) * unit_s
 

@@ -77,7 +77,7 @@ class HumanPlayer:
         """Read a line from the person. Return None if they quit or the input ends."""
         try:
             line = self._read(prompt).strip()
-        except (EOFError, KeyboardInterrupt):
+        except EOFError, KeyboardInterrupt:
             self._console.print()
             return None
         except UnicodeDecodeError:

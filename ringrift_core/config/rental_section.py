@@ -7,7 +7,7 @@ from pydantic import BeforeValidator, Field
 from ringrift_core.config.section_base import DAY_S, SettingsSection
 
 PROOF_MACHINES = 2  # maximum number of rented machines until the first ones have shown that renting works
-DEFAULT_IMAGE = "docker.io/library/python:3.12-slim-trixie"  # without its Debian release, the tag moves to the next one
+DEFAULT_IMAGE = "docker.io/library/python:3.14-slim-trixie"  # without its Debian release, the tag moves to the next one
 
 
 def _spell_number(value: object) -> object:

@@ -7,7 +7,6 @@ read the replicated state and every node obeys it, so secrets, paths, commands a
 from collections.abc import Iterator, Mapping
 from enum import StrEnum
 from functools import cache
-from typing import TypeVar
 
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.loading import build_settings
@@ -17,7 +16,6 @@ from ringrift_core.config.section_base import SettingsSection
 from ringrift_core.config.settings_catalog import all_settings, unknown_setting_error
 
 CLUSTER_SOURCE = "cluster settings"
-SectionT = TypeVar("SectionT", bound=SettingsSection)
 
 
 class SettingScope(StrEnum):
@@ -147,7 +145,7 @@ def validate_cluster_values(values: Mapping[str, object]) -> Settings:
     return build_settings({key: ConfigEntry(value, CLUSTER_SOURCE) for key, value in plain_values.items()})
 
 
-def _merge_by_scope(local: SectionT, cluster: SectionT, prefix: str) -> SectionT:
+def _merge_by_scope[SectionT: SettingsSection](local: SectionT, cluster: SectionT, prefix: str) -> SectionT:
     """Merge two sections: cluster-wide settings come from `cluster`, and all others from `local`.
 
     Each setting also keeps whether it was set explicitly.

@@ -6,7 +6,7 @@ another layout or encoding is still accepted if `write_named_by_digest` would gi
 
 import hashlib
 from pathlib import Path
-from typing import Annotated, ClassVar, TypeVar
+from typing import Annotated, ClassVar
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, ValidationError
 
@@ -51,9 +51,6 @@ class ResultFileBase(FrozenRecordBase):
     rules_digest: Digest = RULES_DIGEST
 
 
-ResultT = TypeVar("ResultT", bound=ResultFileBase)
-
-
 def write_named_by_digest(folder: Path, record: ResultFileBase) -> Path:
     """Write a record under the name of its digest, complete or not at all. Return its path."""
     content = _serialize(record)
@@ -69,7 +66,7 @@ def record_stem(record: ResultFileBase) -> str:
     return _digest_stem(_serialize(record))
 
 
-def read_record(path: Path, kind: type[ResultT], what: str, size_max: int) -> ResultT:
+def read_record[ResultT: ResultFileBase](path: Path, kind: type[ResultT], what: str, size_max: int) -> ResultT:
     """Read a record of the class `kind`, which error messages call `what`.
 
     Raises StorageError if the file is invalid, has been changed, or was played under other rules.

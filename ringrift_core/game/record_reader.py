@@ -74,7 +74,7 @@ def _parse_record_line(line: bytes) -> GameRecord | None:
     """Parse a line as one game. Return None if it is not a JSON object in UTF-8."""
     try:
         record = json.loads(line.decode())
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return record if isinstance(record, dict) else None
 

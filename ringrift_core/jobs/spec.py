@@ -358,7 +358,7 @@ def _parse_spec(text: str) -> AnySpec:
     """Parse a spec in the exact form that nodes write. If that fails, accept the looser forms that people write."""
     try:
         return SPEC_ADAPTER.validate_json(text)
-    except (ValidationError, RulesError):
+    except ValidationError, RulesError:
         fields = TypeAdapter(dict[str, object]).validate_json(text)
         kind = normalize_keyword(str(fields.get("kind", "selfplay")))
         for model in get_args(AnySpec):

@@ -212,7 +212,7 @@ class GameArchive:
                 for path in (self._folders.games / kind).glob(f"*-{stem}{SUFFIX}"):
                     try:
                         return self._replay_file(path)
-                    except (StorageError, OSError):
+                    except StorageError, OSError:
                         if path.exists():  # otherwise the live game has just been moved or deleted
                             raise
         raise MissingGameError(f"the game {stem}~{node}", node=node)

@@ -26,7 +26,7 @@ def read_numbering(models: Path) -> VersionNumbering | None:
         return None
     try:
         content = json.loads(read_bounded(path, BYTES_MAX))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         content = None
     for numbering in VersionNumbering:
         if content == _to_dict(numbering):

@@ -1,6 +1,7 @@
 """Replays the games of a shard with the rules engine, and compares how they end with what is recorded."""
 
 from dataclasses import dataclass
+from typing import Any
 
 import numpy as np
 import numpy.typing as npt
@@ -70,7 +71,7 @@ class ShardReplayer:
 
         scratch = np.zeros(scratch_length(self.board), np.int16)
         legal_buffer = np.zeros(self.board.actions.size, np.uint16)
-        arrays = (
+        arrays: tuple[npt.NDArray[Any], ...] = (
             self.board.flat,
             self._start,
             scratch,

@@ -180,7 +180,7 @@ def _read_kernel_file(path: str) -> str:
     try:
         parts = iter(lambda: os.read(file, 1 << 16), b"")
         return b"".join(parts).decode()
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return ""
     finally:
         os.close(file)

@@ -83,5 +83,5 @@ def _heat_throttled_share(before: _CounterSample, now: _CounterSample) -> float 
 def _read_heat_throttled_s(path: Path) -> float | None:
     try:
         return int(path.read_text(encoding="ascii")) / 1000
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None

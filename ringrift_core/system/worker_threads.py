@@ -4,15 +4,11 @@ import os
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from functools import cache
-from typing import TypeVar
 
 THREADS_MAX = 256  # a thread is started only if no other one is idle
 
-Task = TypeVar("Task")
-Result = TypeVar("Result")
 
-
-def map_in_threads(work: Callable[[Task], Result], tasks: Sequence[Task], threads: int) -> list[Result]:
+def map_in_threads[Task, Result](work: Callable[[Task], Result], tasks: Sequence[Task], threads: int) -> list[Result]:
     """Return the result of each task. The tasks are dealt in turn to up to `threads` threads, this one first.
 
     An error is raised only after all threads have finished.

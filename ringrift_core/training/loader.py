@@ -146,7 +146,7 @@ def main() -> int:
     except RingriftError as error:
         print(f"error: {error}", file=sys.stderr)  # noqa: T201
         return 2
-    except (PipeClosedError, BrokenPipeError):
+    except PipeClosedError, BrokenPipeError:
         pass
     return 0
 

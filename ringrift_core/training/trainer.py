@@ -74,7 +74,7 @@ class Trainer:
         """
         self._format = conv_memory_format(device)
         self.net = net.to(device).train()
-        self.net.to(memory_format=self._format)  # type: ignore[call-overload]
+        self.net.to(memory_format=self._format)
         self.average = deepcopy(self.net).eval().requires_grad_(requires_grad=False)
         self._weights: list[Tensor] = list(self.net.parameters())
         self._average_weights: list[Tensor] = list(self.average.parameters())

@@ -11,7 +11,7 @@ import pkgutil
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 import typer
 
@@ -33,7 +33,7 @@ from ringrift_core.config.loading import load_settings
 from ringrift_core.config.settings_catalog import all_settings
 from tests.conformance.result_types import attributes, list_result_types
 
-Tree: TypeAlias = Mapping[str, "Tree"]
+type Tree = Mapping[str, "Tree"]
 PACKAGES = (ringrift_core, managers, p2p)
 PAGE = Path(p2p.__file__).parents[1] / "docs" / "reference" / "python.md"
 MIGRATION_GUIDE = PAGE.parents[1] / "guide" / "migration.md"  # lists the names of p2p.client
@@ -204,7 +204,7 @@ def resolved(released: Iterable[str]) -> Iterator[tuple[str, Tree]]:
         module, _, thing = name.partition(":")
         try:
             yield name, names(parts(getattr(importlib.import_module(module), thing)))
-        except (ImportError, AttributeError):
+        except ImportError, AttributeError:
             continue
 
 

@@ -86,8 +86,8 @@ ACCEPTED = {
     "library": (
         Accepted(
             ("0.2.0", "0.3.0", "0.4.0", "0.5.0"),
-            "It is the same image, but the earlier tag moves to each new Debian release, untested.",
-            {"settings: profile local": {"rental.image": "docker.io/library/python:3.12-slim-trixie"}},
+            "It has the Python that this release needs. The earlier tag also moved to each new Debian release.",
+            {"settings: profile local": {"rental.image": "docker.io/library/python:3.14-slim-trixie"}},
         ),
         Accepted(
             ("0.1.0", "0.2.0", "0.3.0", "0.4.0"),

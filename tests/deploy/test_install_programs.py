@@ -20,7 +20,7 @@ esac
 """
 
 
-def installed(folder: Path, build: str, version: str = "2.13.0", there: int = 1) -> list[str]:
+def installed(folder: Path, build: str, version: str = "2.16.0", there: int = 1) -> list[str]:
     """What pip is told to install, where it would take this version of PyTorch."""
     (folder / "bin").mkdir()
     python = folder / "bin" / "python"
@@ -44,7 +44,7 @@ def test_without_a_gpu_pytorch_comes_without_cuda(tmp_path: Path):
 
 
 @pytest.mark.parametrize(
-    ("build", "version", "there"), [("cuda", "2.13.0", 1), ("cpu", "2.13.0+cpu", 1), ("cpu", "2.13.0", 0)]
+    ("build", "version", "there"), [("cuda", "2.16.0", 1), ("cpu", "2.16.0+cpu", 1), ("cpu", "2.16.0", 0)]
 )
 def test_what_is_right_already_is_taken_as_it_is(tmp_path: Path, build, version, there):
     """With a GPU; where pip finds the build for CPUs by itself; where PyTorch is there already."""

@@ -16,6 +16,7 @@ from managers.rental.provider import COMPUTE_CAPABILITY_MIN
 from p2p.doctor.machine_checks import DRIVER_MIN, PYTHON_MAX, PYTHON_MIN
 from p2p.rental.launch_spec import CUDA_MIN
 from p2p.rollout import release
+from ringrift_core.config.rental_section import DEFAULT_IMAGE
 from tests.tidy import ROOT
 
 INSTALLER = ROOT / "deploy/install_programs.sh"
@@ -43,7 +44,7 @@ class Machine:
 
     def __init__(self, folder: Path) -> None:
         self.folder, self.venv = folder, folder / "new venv"
-        for name in ("awk", "cp", "dirname", "grep", "mkdir", "sed", "seq", "sh"):
+        for name in ("awk", "cp", "dirname", "grep", "mkdir", "sed", "sh"):
             (folder / name).symlink_to(shutil.which(name))
         self.stub(python3=PYTHON, uname="echo Linux x86_64", getconf="echo glibc 2.28", timeout='shift; "$@"')
         self.stub(gcc=":", rm=":", sleep=":")
@@ -71,21 +72,21 @@ def machine(tmp_path: Path) -> Machine:
 
 def installed_build(result: subprocess.CompletedProcess[str]) -> str:
     assert "pip install --no-compile . " in result.stdout, result.stderr
-    match = re.search(rf"whl/(\w+) torch=={TORCH}\+\1 ", result.stdout)
+    match = re.search(r"whl/(\w+) torch==[\d.]+\+\1 ", result.stdout)
     return match[1] if match else "PyPI"
 
 
 @pytest.mark.parametrize(
     ("stubs", "version", "cause"),
     [
-        ({}, "3.10.14", "is Python 3.10.14"),
+        ({}, "3.13.9", "is Python 3.13.9"),
         ({}, "3.14.1", "is Python 3.14.1"),
         ({}, "3.15.0", "is Python 3.15.0"),
-        ({"uname": "echo Darwin x86_64"}, "3.12.0", "Intel Macs"),
-        ({"uname": "echo Darwin arm64", "sw_vers": "echo 13.7.1"}, "3.12.0", "this is macOS 13.7.1"),
-        ({"uname": "echo Linux armv7l"}, "3.12.0", "armv7l is not supported"),
-        ({"getconf": "echo glibc 2.9"}, "3.12.0", "has glibc 2.9"),
-        ({"getconf": "exit 1"}, "3.12.0", "musl"),
+        ({"uname": "echo Darwin x86_64"}, "3.14.0", "Intel Macs"),
+        ({"uname": "echo Darwin arm64", "sw_vers": "echo 13.7.1"}, "3.14.0", "this is macOS 13.7.1"),
+        ({"uname": "echo Linux armv7l"}, "3.14.0", "armv7l is not supported"),
+        ({"getconf": "echo glibc 2.9"}, "3.14.0", "has glibc 2.9"),
+        ({"getconf": "exit 1"}, "3.14.0", "musl"),
     ],
 )
 def test_an_unsupported_machine_is_refused_before_anything_is_created(machine, stubs, version, cause):
@@ -101,9 +102,9 @@ def test_an_existing_environment_is_checked_too(machine):
 
 
 def test_a_supported_python_beside_the_default_is_used_unless_one_is_chosen(machine):
-    machine.stub(**{"python3.11": "VERSION=3.11.0" + PYTHON})
-    assert machine.install(VERSION="3.10.12", PYTHON="python3").returncode == 2
-    assert "with python3.11" in machine.install(VERSION="3.10.12").stdout
+    machine.stub(**{"python3.14": "VERSION=3.14.0" + PYTHON})
+    assert machine.install(VERSION="3.15.1", PYTHON="python3").returncode == 2
+    assert "with python3.14" in machine.install(VERSION="3.15.1").stdout
 
 
 @pytest.mark.skipif(shutil.which("nvidia-smi") is not None, reason="the installer sees this machine's driver")
@@ -148,6 +149,16 @@ def test_a_chosen_or_installed_build_stays_and_the_right_one_is_named(machine, v
     assert "TORCH_BUILD=cu126" in result.stderr
 
 
+@pytest.mark.parametrize(("build", "version"), [("cpu", TORCH), ("cu126", "2.14.1")])
+def test_a_build_gets_the_newest_pytorch_that_has_it_and_no_constraint_replaces_that(machine, build, version):
+    output = machine.install(TORCH_BUILD=build).stdout
+    assert f" torch=={version}+{build} " in output
+    (constraints,) = set(re.findall("--constraint (.*)", output))
+    assert Path(constraints).read_text() == (ROOT / "constraints.txt").read_text().replace(
+        f"torch=={TORCH}", f"torch=={version}"
+    )
+
+
 def test_an_upgrade_of_pytorch_keeps_its_build(machine):
     assert installed_build(machine.install(INSTALLED="2.10.0+cu126")) == "cu126"
 
@@ -184,11 +195,14 @@ def test_a_rollout_shows_the_warnings_of_the_installer(monkeypatch, caplog):
 
 def test_all_copies_of_the_system_limits_agree():
     limits = dict(re.findall(r"(?m)^(\w+)=([\d.]+)", INSTALLER.read_text()))
-    oldest, newest, excluded = (limits[f"python_{name}"] for name in ("min", "max", "excluded"))
-    assert [oldest, newest] == [f"{major}.{minor}" for major, minor in (PYTHON_MIN, PYTHON_MAX)]
+    version, excluded = limits["python_version"], limits["python_excluded"]
+    assert {version} == {f"{major}.{minor}" for major, minor in (PYTHON_MIN, PYTHON_MAX)}
+    assert (ROOT / ".python-version").read_text() == f"{version}\n"
+    assert f"/python:{version}-" in DEFAULT_IMAGE
+    assert f"BASE={DEFAULT_IMAGE}\n" in (ROOT / "deploy/Containerfile").read_text()
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-    assert project["requires-python"] == f">={oldest},!={excluded},<3.{PYTHON_MAX[1] + 1}"
-    for text in ("{python_min} to {python_max}, except {python_excluded}", "macOS {macos_min} ", "glibc {glibc_min} "):
+    assert project["requires-python"] == f">={version},!={excluded},<3.{PYTHON_MAX[1] + 1}"
+    for text in ("{python_version}, except {python_excluded}", "macOS {macos_min} ", "glibc {glibc_min} "):
         assert text.format(**limits) in GUIDE
 
 

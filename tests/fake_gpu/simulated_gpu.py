@@ -131,7 +131,7 @@ class SimulatedGpu:
             try:
                 if (response := self._handle(descriptor, *self._connections[descriptor].recv())) is not None:
                     self._connections[descriptor].send(response)
-            except (EOFError, OSError):
+            except EOFError, OSError:
                 self._disconnect(descriptor)
         return bool(ready)
 

@@ -309,7 +309,7 @@ def job_of(process: psutil.Process) -> str:
     """The job of a process, by its command line; empty when it has ended meanwhile."""
     try:
         return Path(process.cmdline()[-1]).parent.name
-    except (psutil.Error, IndexError):
+    except psutil.Error, IndexError:
         return ""
 
 

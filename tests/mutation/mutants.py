@@ -54,7 +54,7 @@ def _is_compiled(function):
 
 
 def _walk(nodes):
-    """Like `ast.walk`, without assertions, and without f-strings, whose positions are wrong in Python 3.11."""
+    """Like `ast.walk`, without assertions and f-strings."""
     for node in nodes:
         if not isinstance(node, ast.Assert | ast.JoinedStr):
             yield node

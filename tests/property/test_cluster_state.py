@@ -8,7 +8,7 @@ import inspect
 import textwrap
 from collections.abc import Callable, Sequence
 from types import FunctionType
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 import pytest
@@ -73,7 +73,6 @@ VERDICTS = ("passed", "passed", "failed", "undecided")
 KEYS = ("", "A" * 43, "B" * 42 + "A")
 CLUSTERS = ("0" * 32, "1" * 32)
 STEMS = ("e" * 16, "f" * 16)
-T = TypeVar("T")
 seeds = st.integers(0, (1 << 20) - 1)
 
 
@@ -83,7 +82,7 @@ class Dice:
     def __init__(self, seed: int, place: int) -> None:
         self.rng = np.random.default_rng((seed, place))
 
-    def one(self, items: Sequence[T]) -> T:
+    def one[T](self, items: Sequence[T]) -> T:
         return items[int(self.rng.integers(len(items)))]
 
     def often(self) -> bool:

@@ -2,9 +2,9 @@
 
     python -m tests.soak.debian FOLDER [--parts services packages image]
 
-As root; needs debootstrap, systemd-nspawn, podman and runc. debootstrap makes the system in FOLDER once. What pip needs
-is taken from this machine's index before, so that the system itself needs no network. Prints a line for each step; exit
-code 1 where one went wrong.
+As root; needs debootstrap, micromamba, systemd-nspawn, podman and runc. The system is made in FOLDER once. What pip
+needs is taken from this machine's index before, so that the system itself needs no network. Prints a line for each
+step; exit code 1 where one went wrong.
 """
 
 import argparse
@@ -17,9 +17,10 @@ from pathlib import Path
 from time import monotonic, sleep
 
 from tests.deploy.booted_machine import BootedMachine
+from tests.soak.harness.debian_root import make_debian_root
 from tests.tidy import ROOT
 
-PACKAGES = "ca-certificates,curl,dbus,git,iproute2,python3,python3-venv,sudo,systemd,systemd-sysv"
+PACKAGES = "ca-certificates,curl,dbus,git,iproute2,sudo,systemd,systemd-sysv"
 # as documents/deployment.md prints them, for somebody in the folder deploy
 LOOP = (
     "sudo ./install-services.sh unified-ai-loop",
@@ -58,7 +59,7 @@ def make_system(folder: Path) -> Path:
     if not system.exists():
         made = folder / "system.new"
         run("rm", "-rf", made)
-        run("debootstrap", "--variant=minbase", f"--include={PACKAGES}", "bookworm", made)
+        make_debian_root(made, "bookworm", PACKAGES)
         made.rename(system)
     wheels, source = system / "wheels", system / str(ROOT)[1:]
     run("rm", "-rf", source)
@@ -75,7 +76,7 @@ def services(folder: Path, system: Path) -> Iterator[Step]:
     with BootedMachine(folder / "services", "services", system=system) as machine:
         deploy = "cd deploy\n"
         before = machine.run(FILES)
-        assert "/usr/bin/python3" in before, before
+        assert "/usr/local/bin/python3" in before, before
         for command in (LOOP[0], *LOOP, SERVICES[0], *SERVICES):
             bounded = command.replace("journalctl", "timeout 10 journalctl")
             said = machine.run(f"{deploy}{bounded}\necho code $?", 600)

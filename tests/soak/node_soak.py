@@ -140,7 +140,7 @@ async def visited(port: int, site: int, visit: Visit, chance: random.Random, run
     try:
         connection = await Connection.open(port, 25 * site)
         await visit(connection, chance)
-    except (OSError, TimeoutError):
+    except OSError, TimeoutError:
         return "turned away" if visit is some_questions else visit.__name__
     except AssertionError as error:
         run.faults[str(error)] += 1

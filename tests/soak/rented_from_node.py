@@ -26,12 +26,13 @@ from ringrift_core.config.rental_section import DEFAULT_IMAGE
 from tests.clouds.container import PROGRAMS, Container
 from tests.clouds.market import Host, StartBehavior
 from tests.clouds.provider_server import KEY, own_key
+from tests.soak.harness.debian_root import make_debian_root
 from tests.soak.harness.rented_machines import FIXED, PROGRAM, Owner, RentedMachines
 from tests.soak.rented_budget import SelfEndingHosts
 from tests.support.system.ports import free_ports
 
 INSTALL_S = 2400.0
-SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
+SYSTEM_PATH = "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 PYTHON_PATH = f"{sys.base_prefix}/bin:{SYSTEM_PATH}"  # has Python, but not RingRift
 NETWORK_FILES = ("etc/resolv.conf", "etc/hosts", "etc/ssl/certs/ca-certificates.crt")  # to reach this machine's index
 # Stands in front of the real program. A node crashes after this many seconds, and at once at every later start.
@@ -107,9 +108,7 @@ class ContainerMachines(RentedMachines):
 def make_debian(folder: Path) -> Path:
     """Make the root of an image with nothing but Python."""
     root = folder / "debian"
-    release = DEFAULT_IMAGE.rpartition("-")[2]
-    command = ["debootstrap", "--variant=minbase", "--include=python3,python3-venv", release, root]
-    subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+    make_debian_root(root, DEFAULT_IMAGE.rpartition("-")[2])
     for name in NETWORK_FILES:
         (root / name).unlink(missing_ok=True)
         shutil.copyfile(f"/{name}", root / name)

@@ -57,7 +57,7 @@ def test_the_makefile_names_programs_and_tests_that_exist():
     assert [path for path in re.findall(r" (tests/[\w/.]+)", MAKEFILE) if not (ROOT / path).exists()] == []
 
 
-@pytest.mark.parametrize("node_id", environments.TESTS + environments.LIBRARY_TESTS)
+@pytest.mark.parametrize("node_id", environments.TESTS)
 def test_the_environments_run_tests_that_exist(node_id):
     """They name whole files or functions, because the id of a case changes with the parameters."""
     path, _, function = node_id.partition("::")

@@ -21,7 +21,7 @@ PORTABLE = {
         close cpu_count devnull dup dup2 environ fdopen fsencode fstat fsync ftruncate getpgid getpgrp getpid getppid
         getsid getuid kill killpg link listdir nice open path pathsep pipe pread pwrite read replace scandir statvfs
         strerror symlink utime wait4 waitpid waitstatus_to_exitcode write stat ST_RDONLY
-        EX_TEMPFAIL stat_result walk fork setpgid""",
+        EX_TEMPFAIL stat_result walk fork setpgid waitid P_PID WEXITED WNOWAIT""",
     "resource": "RLIMIT_NOFILE RLIM_INFINITY RUSAGE_CHILDREN RUSAGE_SELF getrlimit getrusage setrlimit",
     "select": "select",
     "selectors": "DefaultSelector EVENT_READ",
@@ -34,7 +34,7 @@ PORTABLE = {
     "termios": "",
     "time": "CLOCK_MONOTONIC clock_gettime monotonic perf_counter process_time sleep time",
 }
-COMES_WITH = {"P_PID": "waitid", "WEXITED": "waitid", "WNOWAIT": "waitid", "POLLERR": "poll", "POLLHUP": "poll"}
+COMES_WITH = {"POLLERR": "poll", "POLLHUP": "poll"}
 
 
 def find_unguarded(source: str) -> list[str]:

@@ -123,8 +123,7 @@ def test_an_unreadable_shard_is_reported_but_not_quarantined(manifest):
     assert manifest.exists()
 
 
-def test_arrays_with_an_unreadable_manifest_are_not_leftovers(manifest, monkeypatch):
-    monkeypatch.setattr(Path, "is_file", os.path.isfile)  # as since Python 3.14
+def test_arrays_with_an_unreadable_manifest_are_not_leftovers(manifest):
     with unreadable(manifest, can_stat=False), pytest.raises(UnreadableError):
         list_abandoned_files(manifest.parent, 1e10)
 

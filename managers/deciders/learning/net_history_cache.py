@@ -6,15 +6,12 @@ is trained, tested, promoted or rated. So their identity shows whether a result 
 
 from collections.abc import Callable, Hashable
 from functools import wraps
-from typing import Concatenate, ParamSpec, TypeVar
+from typing import Concatenate
 
 from managers.state.records.learners import Learner
 
-Options = ParamSpec("Options")
-ResultT = TypeVar("ResultT")
 
-
-def cache_until_nets_change(
+def cache_until_nets_change[**Options, ResultT](
     compute: Callable[Concatenate[Learner, Options], ResultT],
 ) -> Callable[Concatenate[Learner, Options], ResultT]:
     """Keep a function's latest result for each game and each value of its other arguments, which must be few."""

@@ -6,7 +6,7 @@ user has written replaces the plan's. docs/design/recipe.md has the recipe as a 
 
 from dataclasses import dataclass, replace
 from math import ceil, sqrt
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from managers.deciders.learning.game_samples import GameSamples, count_samples
 from managers.deciders.learning.growth import DRAWS_TO_REACH, FIRST_SIZE, next_size
@@ -18,8 +18,6 @@ from ringrift_core.config.settings_sections import TrainingSettings
 from ringrift_core.nn.net_cost import inference_multiplications
 from ringrift_core.players.names import NET_SIMS
 from ringrift_core.training.replay_window.window_size import WINDOW_MIN, planned_window_size, recent_window_size
-
-ValueT = TypeVar("ValueT")
 
 
 class Stage(NamedTuple):
@@ -61,7 +59,7 @@ SPARE_PASSES = 0.9  # usable share of `training.passes`; a run that wanted all o
 NOT_FINALIZED = "the upgrade is not finalized"
 
 
-class Choice(NamedTuple, Generic[ValueT]):
+class Choice[ValueT](NamedTuple):
     """A value of the plan, and why it was chosen."""
 
     value: ValueT
@@ -134,7 +132,7 @@ def plan_due_run(samples: GameSamples, settings: Settings, schema: int = SCHEMA_
     return plan_game(replace(samples, new=samples.new + missing, played=samples.played + missing), settings, schema)
 
 
-def _written(value: ValueT, key: str) -> Choice[ValueT]:
+def _written[ValueT](value: ValueT, key: str) -> Choice[ValueT]:
     return Choice(value, f"set in {key}")
 
 

@@ -36,7 +36,7 @@ def parse_pending_chunks(report: Mapping[str, object]) -> tuple[PendingChunk, ..
         return _PENDING_CHUNKS.validate_python(
             [{"row": matchup, "first": span[0], "last": span[1]} for span in block_ranges]
         )
-    except (ValidationError, TypeError, LookupError):
+    except ValidationError, TypeError, LookupError:
         return ()
 
 

@@ -6,7 +6,7 @@ net has a gauntlet (`evaluation.time_share` is 1) the next run waits for the las
 """
 
 from collections.abc import Collection
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from managers.deciders.decision import Decision, backoff_condition, failure_streak, wait_condition
 from managers.deciders.learning import growth
@@ -184,6 +184,9 @@ class TrainingCoordinator:
         )
 
         learning_rate = training.learning_rate * (1.0 if parent is None else LATER_RATE)
+        # The age of the games is checked before a run is queued. Nodes up to 0.5.0 would check it again when the
+        # run starts, and fail it if the cluster was switched off meanwhile.
+        overrides: dict[str, Any] = {"learning_rate": learning_rate, "passes": passes, "max_age_hours": 0.0}
         return TrainingTask(
             game=learner.game,
             parent=None if parent is None else parent.sha256,
@@ -197,9 +200,7 @@ class TrainingCoordinator:
             save_every=training.save_every,
             net_version=training.net_version,
             precision=training.precision,
-            # The age of the games is checked before a run is queued. Nodes up to 0.5.0 would check it again when the
-            # run starts, and fail it if the cluster was switched off meanwhile.
-            **training.hyperparameters | {"learning_rate": learning_rate, "passes": passes, "max_age_hours": 0.0},
+            **training.hyperparameters | overrides,
         )
 
     def data_shortage_reason(self, state: ClusterState, game: str, now: float) -> str | None:

@@ -147,5 +147,5 @@ def _queue_trials(state: ClusterState, experiment: Experiment, jobs: Sequence[Jo
         seed = derive_seed(f"trial/{design.seed}", number)
         shared_fields = {"seed": seed, "rows_made": total.rows, "games_made": total.games}
         runs = tuple(run.model_copy(update=shared_fields) for run in design.runs)
-        task = TrialTask(**dict(design) | {"runs": runs}, experiment=experiment.id, number=number)
+        task = TrialTask(**dict(design.model_copy(update={"runs": runs})), experiment=experiment.id, number=number)
         yield Enqueue(task=task, priority=TRIAL_PRIORITY, attempts_max=TRIAL_ATTEMPTS)

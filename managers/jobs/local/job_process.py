@@ -169,7 +169,7 @@ class LocalJobProcess:
                     await self._write(chunk)
 
 
-async def _read_pipe_chunks(pipe: IO[bytes]) -> AsyncGenerator[bytes, None]:
+async def _read_pipe_chunks(pipe: IO[bytes]) -> AsyncGenerator[bytes]:
     """Yield a pipe's output in chunks, then an empty chunk. Reads little more than the caller has consumed."""
     reader = asyncio.StreamReader(limit=CHUNK_BYTES)
     loop = asyncio.get_running_loop()

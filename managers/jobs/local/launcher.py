@@ -20,7 +20,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from types import TracebackType
-from typing import Self, TypeVar
+from typing import Self
 
 from managers.jobs.fork_server.client import ForkServerClient
 from managers.jobs.fork_server.protocol import FORKABLE_COMMAND
@@ -41,7 +41,6 @@ JOB_COMMAND = FORKABLE_COMMAND  # the path of the spec is appended
 SLURM_COMMAND = (sys.executable, "-P", "-m", "managers.jobs.slurm_job")  # the same job on another machine
 SAMPLE_S_MAX = 30.0  # timeout of one sample of all processes; /proc responds in milliseconds
 
-T = TypeVar("T")
 log = logging.getLogger(__name__)
 
 
@@ -291,7 +290,7 @@ class LocalLauncher:
         elif usage.silent_s > hang_s:
             self._tasks.create_task(child.terminate(ExitCause.HANG, hang_message(hang_s), self._settings.stop_s))
 
-    async def _run_in_io_thread(self, work: Callable[[], T]) -> T:
+    async def _run_in_io_thread[T](self, work: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._writer, work)
 
 

@@ -97,7 +97,7 @@ def _read_pid_record(folder: Path) -> JobPidRecord | None:
         return None
     try:
         record = JobPidRecord.model_validate_json(read_bounded(path, RECORD_BYTES_MAX))
-    except (StorageError, ValidationError):
+    except StorageError, ValidationError:
         log.warning(
             "%s: this job record is damaged, so the job's leftover processes cannot be found; remove the file", path
         )

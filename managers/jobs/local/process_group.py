@@ -90,17 +90,13 @@ class ProcessGroup:
     def wait(self) -> ProcessExit:
         """Wait until the first process has exited, stop the others, then reap it.
 
-        Where the system allows, it stays a zombie until the others have ended, so that its id is not used again.
+        It stays a zombie until the others have ended, so that its id is not used again.
         """
-        waits_without_reaping = hasattr(os, "waitid")
-        if waits_without_reaping:
-            os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOWAIT)
-            kill_env_marked_processes({self._mark})
-            self.signal(signal.SIGKILL)
+        os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOWAIT)
+        kill_env_marked_processes({self._mark})
+        self.signal(signal.SIGKILL)
         while (process_exit := self._reap()) is None:
             time.sleep(POLL_S)
-        if not waits_without_reaping:
-            kill_env_marked_processes({self._mark})
         return process_exit
 
     def _reap(self) -> ProcessExit | None:

@@ -6,16 +6,16 @@ start and fund a new cluster. The folder comes first, so that a partly copied co
 
 import shlex
 from pathlib import PurePath
-from typing import TypeVar
 
 from managers.report.summary.inputs import SummaryInputs
 from managers.report.summary.records import SummaryStatement
 
 UNKNOWN_FOLDER = "<its data folder>"  # a shell refuses this, unlike a placeholder in capitals
-StatementT = TypeVar("StatementT", bound=SummaryStatement)
 
 
-def suggest_command(inputs: SummaryInputs, statement: StatementT, purpose: str, arguments: str) -> StatementT:
+def suggest_command[StatementT: SummaryStatement](
+    inputs: SummaryInputs, statement: StatementT, purpose: str, arguments: str
+) -> StatementT:
     """Add a `ringrift` command whose `arguments` contain `{folder}`. `purpose` completes the words "To ..."."""
     status = inputs.status
     node = status.node_id
@@ -27,7 +27,9 @@ def suggest_command(inputs: SummaryInputs, statement: StatementT, purpose: str, 
     return statement.model_copy(update={"command": command, "command_intro": f"To {purpose}, run on {node}:"})
 
 
-def suggest_restart(inputs: SummaryInputs, statement: StatementT, purpose: str, options: str = "") -> StatementT:
+def suggest_restart[StatementT: SummaryStatement](
+    inputs: SummaryInputs, statement: StatementT, purpose: str, options: str = ""
+) -> StatementT:
     """Add the command that starts a stopped node, or all nodes of its local cluster, with further `options`."""
     if not inputs.local_nodes:
         return suggest_command(inputs, statement, purpose, "loop --data-dir {folder}" + options)
@@ -36,6 +38,6 @@ def suggest_restart(inputs: SummaryInputs, statement: StatementT, purpose: str, 
     return statement.model_copy(update={"command": command, "command_intro": f"To {purpose}, run:"})
 
 
-def suggest_ending_rental(inputs: SummaryInputs, statement: StatementT) -> StatementT:
+def suggest_ending_rental[StatementT: SummaryStatement](inputs: SummaryInputs, statement: StatementT) -> StatementT:
     """Add the command that destroys all rented machines."""
     return suggest_command(inputs, statement, "stop paying now", "rent --data-dir {folder} --end-all")

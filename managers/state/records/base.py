@@ -1,6 +1,6 @@
 """The base class and the field types of all records in the replicated state and its commands."""
 
-from typing import Annotated, ClassVar, TypeVar
+from typing import Annotated, ClassVar
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field
 
@@ -10,8 +10,6 @@ from ringrift_core.evaluation.ratings.estimates import ELO_MAX
 from ringrift_core.game.config_key import ConfigKey
 
 TEXT_MAX = 1000  # characters of a reason; every node stores the state, so it holds no tracebacks
-
-T = TypeVar("T")
 
 
 class StateRecord(BaseModel):
@@ -35,7 +33,7 @@ def truncate(text: str) -> str:
     return text if len(text) <= TEXT_MAX else f"{text[: TEXT_MAX - 1]}…"
 
 
-def append_bounded(table: dict[str, T], name: str, row: T, rows_max: int) -> dict[str, T]:
+def append_bounded[T](table: dict[str, T], name: str, row: T, rows_max: int) -> dict[str, T]:
     """A copy of a table with a row appended, and without the oldest rows beyond `rows_max`."""
     rows = table.copy()  # many times faster than a comprehension, and every node does this for every command
     rows.pop(name, None)

@@ -1,7 +1,5 @@
 """Reducers that decide who belongs to the cluster and how far it is trusted. No command raises a member's trust."""
 
-from typing import TypeVar
-
 from managers.state.cluster_state import LAST_RENTAL_SCHEMA, ClusterState
 from managers.state.commands import (
     AddViewToken,
@@ -19,9 +17,6 @@ from managers.state.records.tokens import AdminTokenRecord, GuestInvitation, Vie
 from managers.state.records.withdrawals import add_withdrawal
 from managers.state.refusals import CommandRefused, RefusalCode
 from managers.state.schema import VERDICT_SCHEMA
-
-T = TypeVar("T")
-Node = TypeVar("Node", Member, GuestInvitation)
 
 
 def add_invitation(state: ClusterState, payload: Invite, now: float) -> ClusterState:
@@ -85,7 +80,7 @@ def demote_unlisted_rentals(state: ClusterState, payload: ConfirmRentals, _now: 
     """Turn the unconfirmed rentals that the renter does not list into invited guests."""
     unlisted = set(state.unconfirmed_rentals) - set(payload.nodes)
 
-    def demote(table: dict[str, Node]) -> dict[str, Node]:
+    def demote[Node: (Member, GuestInvitation)](table: dict[str, Node]) -> dict[str, Node]:
         nodes = (node for node in unlisted if node in table and table[node].origin is NodeTrustOrigin.RENTED)
         return table | {node: table[node].model_copy(update={"origin": NodeTrustOrigin.INVITED}) for node in nodes}
 
@@ -127,5 +122,5 @@ def _require_free_name(state: ClusterState, name: str) -> None:
         raise CommandRefused(RefusalCode.TOO_MANY_MEMBERS, limit=members.MEMBERS_MAX)
 
 
-def _without_key(table: dict[str, T], name: str) -> dict[str, T]:
+def _without_key[T](table: dict[str, T], name: str) -> dict[str, T]:
     return {key: value for key, value in table.items() if key != name} if name in table else table

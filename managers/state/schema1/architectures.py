@@ -1,7 +1,6 @@
 """Schema 1 does not store a net's architecture: it is the one whose weights are closest in size to the net's file."""
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import AddNet, CommandPayload, Complete
@@ -26,8 +25,6 @@ WEIGHTS_BYTES = {  # by game, in the order of ARCHS
     "hexagonal_3p": (364_752, 1_939_920, 12_384_464, 41_579_216, 98_436_304, 196_000_976),
     "hexagonal_4p": (365_664, 1_940_960, 12_385_760, 41_580_768, 98_438_112, 196_002_784),
 }
-
-NetT = TypeVar("NetT", AddNet, NetRecord, TrainingOutcome)
 
 
 def guess_arch(game: str, size_bytes: int) -> str:
@@ -74,9 +71,9 @@ def _map_outcomes(state: ClusterState, convert: Callable[[TrainingOutcome, str],
     return map_jobs(state, convert_job)
 
 
-def _add_arch(net: NetT, game: str) -> NetT:
+def _add_arch[NetT: (AddNet, NetRecord, TrainingOutcome)](net: NetT, game: str) -> NetT:
     return net.model_copy(update={"arch": guess_arch(game, net.size_bytes)})
 
 
-def _drop_arch(net: NetT, _game: str = "") -> NetT:
+def _drop_arch[NetT: (AddNet, NetRecord, TrainingOutcome)](net: NetT, _game: str = "") -> NetT:
     return net.model_copy(update={"arch": DEFAULT_ARCH})

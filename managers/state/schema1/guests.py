@@ -13,7 +13,6 @@ import re
 import secrets
 from collections.abc import Iterable
 from functools import lru_cache
-from typing import TypeVar
 
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import (
@@ -45,8 +44,6 @@ ADMIN_ROLE_PREFIX = "ADMIN_TOKEN."
 ADMIN_LEASE_S = 1.0
 RENTER_ROLE = "RENTER"
 RENTER_ABSENCE_MAX_S = 86_400.0  # rented machines may outlast the lease of their renter by this long
-
-T = TypeVar("T")
 
 
 @lru_cache(maxsize=1 << 15)  # each join classifies all present and former members
@@ -195,7 +192,7 @@ def _fold_tokens_into_tables(state: ClusterState) -> ClusterState:
     )
 
 
-def _insert_at_positions(table: dict[str, T], entries: dict[str, tuple[int, T]]) -> dict[str, T]:
+def _insert_at_positions[T](table: dict[str, T], entries: dict[str, tuple[int, T]]) -> dict[str, T]:
     items = list(table.items())
     for name, (position, record) in sorted(entries.items(), key=lambda item: item[1][0]):
         items.insert(position, (name, record))

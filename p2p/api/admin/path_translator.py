@@ -10,7 +10,6 @@ import json
 import re
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TypeVar
 
 from pydantic import BaseModel, ValidationError
 
@@ -41,7 +40,6 @@ OLD_LEADER_MESSAGE = (
 )
 # A leader that does not accept digests refuses them with one of these texts.
 OLD_LEADER_SIGNS = (b".pth: there is no such file", b"to_sha256")
-ResponseT = TypeVar("ResponseT", bound=BaseModel)
 
 
 class NetPathTranslator:
@@ -166,7 +164,7 @@ def patch_json(content: bytes, changes: Mapping[str, object]) -> bytes:
     return json.dumps({name: value for name, value in fields.items() if value is not None}).encode()
 
 
-def try_parse_response(content: bytes, schema: type[ResponseT]) -> ResponseT | None:
+def try_parse_response[ResponseT: BaseModel](content: bytes, schema: type[ResponseT]) -> ResponseT | None:
     """Parse a response. Returns None if it does not match the schema, as may happen with a node of another version."""
     try:
         return schema.model_validate_json(content)

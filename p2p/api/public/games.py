@@ -12,7 +12,7 @@ import json
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar, cast, get_args
+from typing import cast, get_args
 from urllib.parse import urlencode
 
 from aiohttp import web
@@ -48,8 +48,6 @@ LIST_BYTES_MAX = 4 << 20
 GAME_BYTES_MAX = 64 << 20
 PLIES_MAX = 1 << 20
 LIVE_FRESH_S = 1.0  # pages poll a live game this often
-
-GameListT = TypeVar("GameListT", GamesResponse, LiveGamesResponse)
 
 
 class GameLookupApi:
@@ -160,7 +158,7 @@ class GameLookupApi:
                     return await calls.request(node, "GET", path, timeout_s=4 * QUERY_S, bytes_max=GAME_BYTES_MAX)
         return json_or_raise(response)
 
-    async def _query_nodes(
+    async def _query_nodes[GameListT: (GamesResponse, LiveGamesResponse)](
         self, nodes: Iterable[str], request: web.Request, schema: type[GameListT]
     ) -> list[GameListT]:
         """Return the responses of other nodes to the same query. Nodes that do not respond are left out."""
@@ -171,7 +169,7 @@ class GameLookupApi:
             try:
                 content = await calls.request(node, "GET", path, timeout_s=QUERY_S, bytes_max=LIST_BYTES_MAX)
                 return await asyncio.to_thread(schema.model_validate_json, content)
-            except (CallError, ValidationError):
+            except CallError, ValidationError:
                 return None
 
         responses = await asyncio.gather(*(query_node(node) for node in list(nodes)[:QUERIED_NODES_MAX]))

@@ -205,8 +205,8 @@ class LogsApi:
 
         async with self._saving:
             failure = None if upload.failure is None else redact_lines([upload.failure], self._secrets())[0]
-            redacted_fields = {"lines": await self._redact_secrets(upload.lines), "failure": failure}
-            tail = LogTail(**dict(upload) | redacted_fields, node=sender, saved_at=self._source.clock())
+            redacted = upload.model_copy(update={"lines": await self._redact_secrets(upload.lines), "failure": failure})
+            tail = LogTail(**dict(redacted), node=sender, saved_at=self._source.clock())
             await run_in_thread(lambda: self._store.save(job.id, tail, state.jobs))
         return web.Response(status=204)
 

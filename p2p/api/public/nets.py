@@ -11,7 +11,7 @@ from typing import Protocol
 from aiohttp import web
 
 from managers.files.file_ref import FileKind, FileRef
-from managers.promotion.net_resolver import DIGEST_PREFIX, AmbiguousNetError, NetT, UnknownNetError, resolve_net
+from managers.promotion.net_resolver import DIGEST_PREFIX, AmbiguousNetError, ListedNet, UnknownNetError, resolve_net
 from managers.report.learning.gate_reports import gate_report_from_file, gate_report_from_state
 from managers.report.learning.lineage import trace_lineage
 from managers.report.learning.listings import MODELS_MAX, NetIndex, list_model_rows
@@ -174,7 +174,7 @@ def explain_missing_gauntlet(row: ModelRow) -> str:
     return f"none of its gauntlets has ended with a verdict{reason}"
 
 
-def resolve_model(rows: Sequence[NetT], typed: str, preferred_games: Collection[str] = ()) -> NetT:
+def resolve_model[NetT: ListedNet](rows: Sequence[NetT], typed: str, preferred_games: Collection[str] = ()) -> NetT:
     """Find a net as `resolve_net` does, but raise RequestError on failure.
 
     The status is 409 for an ambiguous text, 404 for an unknown digest, and 400 for any other unknown text.

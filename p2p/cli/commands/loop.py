@@ -5,7 +5,7 @@ from collections.abc import Callable, Coroutine, Mapping
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, TypeVar
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -32,7 +32,6 @@ if TYPE_CHECKING:
 
 COMMIT_S = 30.0  # time limit for writing a command into a stopped node's log
 DONE_MESSAGES = {"halt": "halted", "resume": "resumed"}
-T = TypeVar("T")
 
 
 def loop(
@@ -320,7 +319,7 @@ async def commit_command_offline(settings: "Settings", payload: "CommandPayload"
         return await consensus.propose(encode_command(command, consensus.state), COMMIT_S)
 
 
-def run_coroutine(work: Coroutine[None, None, T]) -> T:
+def run_coroutine[T](work: Coroutine[None, None, T]) -> T:
     """Run a coroutine and return its result; asyncio is imported only here, so that other commands start faster."""
     import asyncio
 

@@ -318,6 +318,6 @@ def _print_plan_notes(loaded: LoadedSettings, plan: RentalPlan, dollars: float |
 
 def _find_missing_key(plan: RentalPlan, providers_with_key: Collection[str]) -> Iterator[str]:
     planned_providers = dict.fromkeys(request.provider for request in plan.machines)
-    if planned_providers and planned_providers.keys().isdisjoint(providers_with_key):
+    if planned_providers and set(providers_with_key).isdisjoint(planned_providers):
         variables = " or ".join(API_KEY_VARIABLES[provider] for provider in planned_providers)
         yield f"the node has no API key for these machines; start it with {variables} set"

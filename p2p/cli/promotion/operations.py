@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Coroutine
 from contextlib import asynccontextmanager, suppress
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from managers.events.transition_text import describe_transitions
 from managers.machine.node_folder import NodeFolder
@@ -34,7 +34,6 @@ from ringrift_core.players.names import require_net_file
 from ringrift_core.registry.checkpoint_import import admit_net, register_verified_net
 
 CONFLICT = "conflict"  # error code for a request to distribute a net that is not champion
-T = TypeVar("T")
 
 
 async def promote(
@@ -86,7 +85,7 @@ async def find_running_node(settings: Settings, http: NodeHttp | None) -> Promot
     return make_promotion_client(http, data_dir)
 
 
-def run_interruptible(work: Coroutine[Any, Any, T]) -> T:
+def run_interruptible[T](work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine to its end. SIGINT and SIGTERM cancel it, and KeyboardInterrupt is raised."""
 
     async def main() -> T:

@@ -7,7 +7,6 @@ import json
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
-from typing import TypeVar
 from urllib.parse import quote
 
 from pydantic import BaseModel
@@ -35,8 +34,6 @@ JOBS_MAX = 24  # jobs whose history and log are recorded
 KINDS = ("training", "gauntlet")  # jobs that are recorded first
 RECORDING_S = 60.0  # nothing more is requested after this time, because unresponsive nodes take long
 
-ResponseT = TypeVar("ResponseT", bound=BaseModel)
-
 
 class ResponseRecorder:
     """Records responses by route, without the leading slash, within `free_bytes` and RECORDING_S."""
@@ -52,7 +49,9 @@ class ResponseRecorder:
         self._monotonic = monotonic
         self._deadline = monotonic() + RECORDING_S
 
-    def fetch_and_store(self, schema: type[ResponseT], route: str, query: str = "") -> ResponseT | None:
+    def fetch_and_store[ResponseT: BaseModel](
+        self, schema: type[ResponseT], route: str, query: str = ""
+    ) -> ResponseT | None:
         """Request a route, store the response and return it.
 
         Returns None if space or time has run out, or if the node refuses. A refusal is stored too.

@@ -12,16 +12,20 @@ import threading
 from collections.abc import Callable, Hashable
 from contextlib import ExitStack, suppress
 from datetime import UTC, datetime
-from typing import Generic, Self, TextIO
+from typing import TYPE_CHECKING, Self, TextIO
 
 from rich.console import Console, RenderableType
 from rich.live import Live
 from rich.text import Text
 
 from managers.events.records import ActivityLine
+from managers.report.status_records import NodeStatus
 from managers.state.printable_line import one_line
 from managers.state.records.base import StateRecord
-from p2p.cli.views.status import StatusRenderFunctions, StatusT, format_activity_line
+from p2p.cli.views.status import StatusRenderFunctions, format_activity_line
+
+if TYPE_CHECKING:
+    from p2p.local_cluster.status_snapshot import LocalClusterSnapshot
 
 WAITING_MAX = 256  # most pieces of output in the queue
 CLOSE_S = 2.0  # how long closing waits for the queued output
@@ -64,12 +68,12 @@ class BackgroundWriter:
                 continue
             try:
                 piece()
-            except (OSError, ValueError):  # the reader is gone; the loop continues
+            except OSError, ValueError:  # the reader is gone; the loop continues
                 self._broken = True
                 redirect_to_devnull(sys.stdout)
 
 
-class PlainTextDisplay(Generic[StatusT]):
+class PlainTextDisplay[StatusT: (NodeStatus, "LocalClusterSnapshot")]:
     """Prints outcomes and messages as lines, and the progress when it has changed."""
 
     live = False
@@ -101,7 +105,7 @@ class PlainTextDisplay(Generic[StatusT]):
         self._writer.enqueue(lambda: print(one_line(text), file=self._out, flush=True))
 
 
-class JsonLinesDisplay(Generic[StatusT]):
+class JsonLinesDisplay[StatusT]:
     """Prints every outcome as a JSON object on its own line."""
 
     live = False
@@ -127,7 +131,7 @@ class JsonLinesDisplay(Generic[StatusT]):
         self._writer.enqueue(lambda: print(line, file=self._out, flush=True))
 
 
-class LiveDisplay(Generic[StatusT]):
+class LiveDisplay[StatusT]:
     """A live display that is redrawn in place, with messages above it."""
 
     live = True
@@ -156,7 +160,7 @@ class LiveDisplay(Generic[StatusT]):
         self._writer.enqueue(lambda: self._live.console.print(Text(one_line(text)), soft_wrap=True))
 
 
-def choose_display(
+def choose_display[StatusT: (NodeStatus, "LocalClusterSnapshot")](
     stack: ExitStack,
     renderer: StatusRenderFunctions[StatusT],
     json: type[JsonLinesDisplay[StatusT]] | None,

@@ -3,7 +3,6 @@
 from collections.abc import Callable, Hashable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Generic, TypeVar
 
 from rich.console import Group, RenderableType
 from rich.table import Table as Grid
@@ -25,20 +24,16 @@ from p2p.cli.views.responsive_table import DASH, TerminalTable
 from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult
 
-if TYPE_CHECKING:
-    from p2p.local_cluster.status_snapshot import LocalClusterSnapshot
-
 RECENT_MAX = 8  # how many of the latest outcomes are shown
 JOBS_SHOWN_MAX = 20
 ADVICE_SHOWN_MAX = 5
 STYLES = {"bad": "bold red", "warn": "yellow", "news": "bold", "quiet": "bold"}
 PROGRESS_LINES = 5  # plain output reports each step towards the next champion this many times
 MIB = 1 << 20
-StatusT = TypeVar("StatusT", NodeStatus, "LocalClusterSnapshot")
 
 
 @dataclass(frozen=True, slots=True)
-class StatusRenderFunctions(Generic[StatusT]):
+class StatusRenderFunctions[StatusT]:
     """How the state of a node or of a local cluster is shown to people."""
 
     view: Callable[[StatusT], RenderableType]  # renders the live display of a terminal

@@ -23,5 +23,5 @@ def to_local_datetime(seconds: float) -> datetime:
     """Convert Unix seconds to this machine's time zone. An impossible time becomes the epoch."""
     try:
         return datetime.fromtimestamp(seconds, UTC).astimezone()
-    except (OverflowError, ValueError, OSError):  # a node may send any number
+    except OverflowError, ValueError, OSError:  # a node may send any number
         return datetime.fromtimestamp(0, UTC)

@@ -9,23 +9,21 @@ from collections import OrderedDict, deque
 from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import islice
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from managers.log.base import RecordListener
 from managers.state.ports import BusyError
 from p2p.consensus.nonvoter.codec import RecordBatch, WatchSnapshotChunk, encode_response
 
-S_co = TypeVar("S_co", covariant=True)
-S = TypeVar("S")
 FRAMES_MAX = 16  # encoded responses kept for equal requests; a new version discards all
 SNAPSHOTS_MAX = 2  # snapshots kept for non-voters that have begun to fetch them
 
 
-class WatchedReplica(Protocol[S_co]):
+class WatchedReplica[S](Protocol):
     """The replica that is followed."""
 
     @property
-    def state(self) -> S_co:
+    def state(self) -> S:
         """The latest state."""
 
     @property
@@ -38,7 +36,7 @@ class WatchedReplica(Protocol[S_co]):
     def on_record(self, listener: RecordListener) -> None:
         """Call `listener` with each record."""
 
-    def on_snapshot(self, listener: Callable[[int, S_co, S_co], None]) -> None:
+    def on_snapshot(self, listener: Callable[[int, S, S], None]) -> None:
         """Call `listener` with the old version, the old state and the new state when a snapshot is installed."""
 
 
@@ -62,7 +60,7 @@ class WatchRequest:
     snapshot: tuple[int, int] | None = None  # the version of a snapshot that is being fetched, and the next offset
 
 
-class WatchFeed(Generic[S]):
+class WatchFeed[S]:
     """Serves the records of one replica from now on, and snapshots of its state."""
 
     def __init__(

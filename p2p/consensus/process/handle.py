@@ -87,7 +87,7 @@ class RaftChildProcess:
         with suppress(ConnectionError):  # the process has ended, which the reader of `read_messages` notices
             await self._writer.drain()
 
-    async def read_messages(self) -> AsyncGenerator[ToControl, None]:
+    async def read_messages(self) -> AsyncGenerator[ToControl]:
         """Yield its messages until it ends. Raises InvalidPipeMessageError for an invalid one."""
         frames = PipeDecoder(TO_CONTROL)
         with suppress(ConnectionError):

@@ -64,7 +64,7 @@ class ControlPipe:
         """Bytes written that the control process has not read yet."""
         return self._writer.transport.get_write_buffer_size()
 
-    async def read_messages(self) -> AsyncGenerator[pipe_messages.ToRaft, None]:
+    async def read_messages(self) -> AsyncGenerator[pipe_messages.ToRaft]:
         """Yield messages until the control process closes its end.
 
         Raises InvalidPipeMessageError for an invalid one.
@@ -323,9 +323,7 @@ def first_leaf_exception(group: BaseExceptionGroup[BaseException]) -> BaseExcept
     return error
 
 
-async def _run_voter(
-    pipe: ControlPipe, messages: AsyncGenerator[pipe_messages.ToRaft, None], dialled: socket.socket
-) -> None:
+async def _run_voter(pipe: ControlPipe, messages: AsyncGenerator[pipe_messages.ToRaft], dialled: socket.socket) -> None:
     """Run the voter until the control process stops it. Raises RingriftError if it cannot continue."""
     startup = await _receive_start_config(messages)
     if startup is None:
@@ -364,7 +362,7 @@ async def _run_voter(
 
 
 async def _receive_start_config(
-    messages: AsyncGenerator[pipe_messages.ToRaft, None],
+    messages: AsyncGenerator[pipe_messages.ToRaft],
 ) -> tuple[pipe_messages.StartRaft, tuple[int, bytes] | None] | None:
     """Return the configuration and, for a new group, its base snapshot, or None if the control process ended first."""
     config = await anext(messages, None)

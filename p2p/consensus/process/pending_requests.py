@@ -8,7 +8,6 @@ import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from managers.log.log_format import RECORD_BYTES_MAX
 from managers.state.ports import BusyError
@@ -18,7 +17,6 @@ from p2p.consensus.raft.log_codec import TAG_BYTES
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, StorageError
 
-R = TypeVar("R")
 TAG_PREFIX_BYTES = 8  # the random part of a tag
 COUNT_BYTES = TAG_BYTES - TAG_PREFIX_BYTES
 WAITING_MAX = 4096  # limit on pending proposals
@@ -34,13 +32,13 @@ class _NotAppendedError(Exception):
 
 
 @dataclass(slots=True)
-class _PendingProposal(Generic[R]):
+class _PendingProposal[R]:
     payload: bytes  # with its tag
     result: asyncio.Future[R]
     reason: str = ""  # why the last attempt failed
 
 
-class PendingRequests(Generic[R]):
+class PendingRequests[R]:
     """All pending requests; for the event loop's thread only."""
 
     def __init__(

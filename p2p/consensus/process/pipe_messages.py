@@ -9,7 +9,7 @@ import types
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import astuple, dataclass, fields
 from enum import Enum, StrEnum
-from typing import Generic, TypeVar, get_args, get_origin, get_type_hints
+from typing import get_args, get_origin, get_type_hints
 
 import msgpack
 
@@ -23,9 +23,6 @@ PART_BYTES = 1 << 20  # how much of a snapshot one frame carries
 PAYLOADS_BYTES_MAX = 4 << 20  # applied payloads in one frame, unless there is only one
 TEXT_CHARS_MAX = 10_000
 INT_MAX = (1 << 63) - 1
-
-M = TypeVar("M")  # a message of one direction
-P = TypeVar("P")  # a message that carries a part of a snapshot
 
 
 class InvalidPipeMessageError(RingriftError):
@@ -197,7 +194,7 @@ Message = ToRaft | ToControl
 CODES = {kind: code for table in (TO_RAFT, TO_CONTROL) for code, kind in enumerate(table)}
 
 
-class PipeDecoder(Generic[M]):
+class PipeDecoder[M]:
     """Decodes the bytes of one direction into messages."""
 
     def __init__(self, table: Sequence[type[M]]) -> None:
@@ -260,7 +257,7 @@ def encode_message(message: Message) -> bytes:
     return LENGTH.pack(len(packed)) + packed
 
 
-def decode_message(content: bytes, table: Sequence[type[M]]) -> M:
+def decode_message[M](content: bytes, table: Sequence[type[M]]) -> M:
     """Decode the content of a frame. Raises InvalidPipeMessageError unless it is a message of that direction."""
     try:
         record: object = msgpack.unpackb(content, use_list=False, max_ext_len=0)
@@ -275,7 +272,7 @@ def decode_message(content: bytes, table: Sequence[type[M]]) -> M:
         ) from None
 
 
-def split_snapshot(make: Callable[[int, bytes, bool], P], version: int, snapshot: bytes) -> Iterator[P]:
+def split_snapshot[P](make: Callable[[int, bytes, bool], P], version: int, snapshot: bytes) -> Iterator[P]:
     """Split a snapshot into parts, at least one."""
     starts = range(0, max(1, len(snapshot)), PART_BYTES)
     for start in starts:
@@ -299,7 +296,7 @@ def split_committed(applied: PayloadsCommitted) -> Iterator[PayloadsCommitted]:
         yield PayloadsCommitted(version, tuple(payloads))
 
 
-def _decode_dataclass(kind: type[M], values: tuple[object, ...]) -> M:
+def _decode_dataclass[M](kind: type[M], values: tuple[object, ...]) -> M:
     names = [field.name for field in fields(kind)]  # type: ignore[arg-type] # all of a table are dataclasses
     if len(values) != len(names):
         raise ValueError(f"{kind.__name__} of {len(values)} fields")

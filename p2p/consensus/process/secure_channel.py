@@ -279,7 +279,7 @@ def decode_hello(content: bytes) -> HandshakeHello:
     """Decode a hello. Raises ChannelError if it is invalid or `encode_hello` would write it differently."""
     try:
         record: object = msgpack.unpackb(content, use_list=False, max_ext_len=0)
-    except (ValueError, TypeError, RecursionError, msgpack.UnpackException):
+    except ValueError, TypeError, RecursionError, msgpack.UnpackException:
         record = None
     match record:
         case (str(domain), str(side), int(oldest), int(newest), str(cluster_id), str(node), bytes(key), bytes(nonce)):

@@ -154,7 +154,7 @@ class AuditPolicySync:
             if await self._request_policy(node) is None:
                 self._outdated.add((node, session))
             self._probe_at[node, session] = inf
-        except (CallError, ValidationError):
+        except CallError, ValidationError:
             self._probe_at[node, session] = self._node.clock() + RETRY_S
 
     async def _request_policy(self, node: str) -> AuditPolicy | None:

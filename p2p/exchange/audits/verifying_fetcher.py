@@ -137,7 +137,7 @@ class VerifyingShardFetcher:
             await self._fetch_merge_parts(ref, holders, guests)
             verify = partial(self._verify_and_count_games, guest, ref)
             return await self._files.fetcher.fetch(ref.sha256, "shard", ref.game, nodes, ref, throttle, verify)
-        except (FetchError, StorageError):
+        except FetchError, StorageError:
             if ref.sha256 not in self._files.table.rejected:
                 self._block_guest(guest, SILENT_BLOCK_S)
             raise

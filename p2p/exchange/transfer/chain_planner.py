@@ -93,6 +93,6 @@ class RelayChainPlanner:
                     timeout_s=REQUEST_S, bytes_max=RESPONSE_BYTES_MAX,
                 )  # fmt: skip
                 return ChainParentResponse.model_validate_json(content).parent
-            except (CallError, ValidationError):
+            except CallError, ValidationError:
                 continue
         return None

@@ -71,7 +71,7 @@ class DownloadInstaller:
         try:
             with _as_fetch_errors(sha256, "net"):
                 await self._admit(str(staged), ConfigKey.parse(game))
-        except (FetchError, StorageError):
+        except FetchError, StorageError:
             await asyncio.to_thread(staged.unlink, missing_ok=True)
             raise
         # Not in a `finally`: after a cancellation, the importer's process is still reading the file.

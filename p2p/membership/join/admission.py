@@ -162,7 +162,7 @@ class JoinAdmission:
             signature = decode_base64url(request.signature)
             key = decode_base64url(record.public_key)
             nonce = decode_base64url(request.nonce)
-        except (ValidationError, ValueError):
+        except ValidationError, ValueError:
             return Refusal("bad_record", 400, "the request is missing a member record or a signature")
 
         if not key or len(nonce) != NONCE_BYTES or not verify_signature(key, _build_signed_bytes(request), signature):

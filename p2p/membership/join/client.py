@@ -5,7 +5,7 @@ A PeerError names the peer and the problem. Redirects and proxies are not used, 
 
 import ssl
 from collections.abc import Mapping
-from typing import Self, TypeVar
+from typing import Self
 from urllib.parse import quote
 
 import aiohttp
@@ -33,8 +33,6 @@ PROVE_S = 3.0  # time limit for a key proof at one address, which must fit into 
 PROOF_FAILURES_MAX = 1024  # addresses whose TLS failure is remembered
 JOIN_S = 20.0  # time limit for a join request, which has to be committed to the log
 RESPONSE_BYTES_MAX = 1 << 20
-
-Model = TypeVar("Model", bound=BaseModel)
 
 
 class PeerError(RingriftError):
@@ -87,7 +85,7 @@ class PreJoinClient:
         """Ask the node at an address to sign a nonce, which proves its key."""
         return await self._request("POST", address, "/cluster/proof", request, KeyProof, self._prove_s, pin=pin)
 
-    async def _request(
+    async def _request[Model: BaseModel](
         self,
         method: str,
         address: str,

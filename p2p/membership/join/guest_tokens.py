@@ -130,7 +130,7 @@ def redeem_join_token(
         content = node_key.decode_base64url(token.strip().removeprefix(JOIN_TOKEN_PREFIX))
         invitation = JoinTokenContent.model_validate_json(content)
         key = node_key.encode_key_file(node_key.decode_base64url(invitation.key))
-    except (ValidationError, ValueError):
+    except ValidationError, ValueError:
         raise RingriftError(
             "this is not a valid token from `ringrift tokens create`, or part of it is missing"
         ) from None

@@ -141,7 +141,7 @@ class EventBroadcaster:
         try:
             content = await self._calls.request(node, "GET", path, timeout_s=FIND_S, bytes_max=FIND_BYTES_MAX)
             rows = _EventsPage.model_validate_json(content, extra="ignore").events
-        except (CallError, ValidationError):
+        except CallError, ValidationError:
             rows = ()
         for row in rows:
             if row.event_id == event.event_id:

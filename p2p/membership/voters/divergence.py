@@ -153,7 +153,7 @@ class DivergenceChecker:
         try:
             request = self._calls.request(node, "GET", DIGESTS_ROUTE, timeout_s=REQUEST_S, bytes_max=RESPONSE_BYTES_MAX)
             response = StateDigests.model_validate_json(await request)
-        except (CallError, ValidationError):
+        except CallError, ValidationError:
             return {}
         return response.digests if response.node == node else {}
 

@@ -185,7 +185,7 @@ class RotatingLogHandler(RotatingFileHandler):
             record.msg = f"{record.msg} [{lost} lines before this one could not be written]"
         try:
             self._reopen_if_rotated()
-        except (OSError, ValueError):
+        except OSError, ValueError:
             self.handleError(record)
             return
         super().emit(record)

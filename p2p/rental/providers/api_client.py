@@ -16,7 +16,7 @@ import time
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Self, TypeVar
+from typing import Self
 from urllib.parse import quote, urlencode, urlsplit
 
 import aiohttp
@@ -39,7 +39,6 @@ ORDER_BACKOFF_S_MAX = 30.0  # longest wait for an order, which must be sent whil
 DOWNLOAD_S = 10.0
 TURN_S_MAX = 300.0  # longest time that a call may queue for its endpoint
 
-Content = TypeVar("Content", bound=BaseModel)
 
 logger = logging.getLogger(__name__)
 
@@ -64,7 +63,7 @@ class ApiResponse:
     content: bytes
     retry_after_s: float = 0.0  # for how long the provider wants no such call
 
-    def parse(self, content: type[Content]) -> Content:
+    def parse[Content: BaseModel](self, content: type[Content]) -> Content:
         """Parse the body as the model `content`. Raise ProviderError if it does not match."""
         try:
             return content.model_validate_json(self.content)

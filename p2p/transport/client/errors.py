@@ -74,7 +74,7 @@ def parse_error_body(content: bytes) -> ErrorBody | None:
         named_details = details if isinstance(details, dict) else {}
         extra_texts = [f"{name}: {value}" for name, value in named_details.items() if str(value) not in message]
         extra_texts += [str(detail) for detail in details if not named_details and str(detail) not in message]
-    except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
+    except ValueError, TypeError, KeyError, AttributeError, RecursionError:
         return None
     return ErrorBody(str(error.get("code", "")), message, named_details, "; ".join((message, *extra_texts)))
 

@@ -11,7 +11,7 @@ from contextlib import AbstractContextManager, contextmanager
 from dataclasses import replace
 from http import HTTPStatus
 from http.client import HTTPResponse
-from typing import Self, TypeVar
+from typing import Self
 from urllib.parse import urlencode
 
 from pydantic import BaseModel, ValidationError
@@ -28,8 +28,6 @@ MESSAGE_CHARS_MAX = 1000  # longer error messages are truncated
 UNKNOWN_FIELD = "Extra inputs are not permitted"  # pydantic's message, which nodes of every version pass on
 OLDER_NODE = "if the node runs an older version of RingRift, update it"
 TOKEN = "RINGRIFT_ADMIN_TOKEN"  # noqa: S105 - the name of the variable
-
-ResponseT = TypeVar("ResponseT", bound=BaseModel)
 
 
 class NodeClient(ABC):
@@ -48,7 +46,7 @@ class NodeClient(ABC):
         """Return a client for the same node with another time limit."""
         return replace(self, timeout_s=timeout_s)  # type: ignore[type-var]  # the subclasses are dataclasses
 
-    def get(
+    def get[ResponseT: BaseModel](
         self,
         path: str,
         schema: type[ResponseT],
@@ -59,7 +57,7 @@ class NodeClient(ABC):
         """Send a GET request and parse the response. Raises the errors of `request` and `parse_response`."""
         return parse_response(schema, self.request("GET", _append_query(path, query), ok_statuses=ok_statuses))
 
-    def post(self, path: str, schema: type[ResponseT], body: Mapping[str, object]) -> ResponseT:
+    def post[ResponseT: BaseModel](self, path: str, schema: type[ResponseT], body: Mapping[str, object]) -> ResponseT:
         """Send a POST request and parse the response. Raises the errors of `request` and `parse_response`."""
         return parse_response(schema, self.request("POST", path, body))
 
@@ -138,7 +136,7 @@ class NodeClient(ABC):
         return f"{self.label} sent a response that this version does not understand (status {status}); restart it"
 
 
-def parse_response(schema: type[ResponseT], content: bytes) -> ResponseT:
+def parse_response[ResponseT: BaseModel](schema: type[ResponseT], content: bytes) -> ResponseT:
     """Parse a response, ignoring fields that only newer nodes send. Raises RingriftError if it does not fit."""
     try:
         return schema.model_validate_json(content, extra="ignore")
@@ -155,7 +153,7 @@ def is_json_object(content: bytes) -> bool:
     """Whether the bytes are a JSON object."""
     try:
         return isinstance(json.loads(content), dict)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
 
 

@@ -36,7 +36,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from email.utils import parsedate_to_datetime
 from http import HTTPStatus
-from typing import Self, TypeVar
+from typing import Self
 
 import aiohttp
 
@@ -71,7 +71,6 @@ IDEMPOTENT_METHODS = frozenset({"GET", "HEAD"})
 
 UNPROVEN = "the node did not prove its identity"
 
-T = TypeVar("T")
 VerifyAddress = Callable[[str, str], Awaitable[bool]]  # AddressVerifier.verify_address
 
 
@@ -211,7 +210,7 @@ class SignedClient:
             return None
         try:
             return parsedate_to_datetime(date).timestamp() + age_s
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             return None
 
     def pop_failed_nodes(self) -> frozenset[str]:
@@ -484,7 +483,7 @@ def _describe_connect_failure(address: str, error: Exception, other_reasons: Seq
     return [f"{address}: {describe_client_error(error)}"]
 
 
-def _put_lru(cache: OrderedDict[str, T], node: str, value: T) -> None:
+def _put_lru[T](cache: OrderedDict[str, T], node: str, value: T) -> None:
     cache[node] = value
     cache.move_to_end(node)
     while len(cache) > NODES_MAX:

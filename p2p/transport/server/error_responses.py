@@ -6,7 +6,6 @@ The middleware is one of the few places that may catch every `Exception`; tests/
 import json
 import logging
 from collections.abc import Awaitable, Callable, Mapping
-from typing import TypeVar
 
 from aiohttp import web
 from pydantic import BaseModel, ValidationError
@@ -27,7 +26,6 @@ CODES = {
 }  # fmt: skip
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
-Model = TypeVar("Model", bound=BaseModel)
 
 logger = logging.getLogger(__name__)
 
@@ -71,7 +69,7 @@ def _is_client_disconnected(request: web.Request) -> bool:
     return request.transport is None or request.transport.is_closing()
 
 
-async def parse_request_body(request: web.Request, model: type[Model]) -> Model:
+async def parse_request_body[Model: BaseModel](request: web.Request, model: type[Model]) -> Model:
     """Parse a request's body as JSON, whatever its content type. An empty body counts as {}.
 
     Raises RequestError if the body is invalid.
@@ -79,7 +77,7 @@ async def parse_request_body(request: web.Request, model: type[Model]) -> Model:
     return parse_json_body(await request.read(), model, lenient=not request.path.startswith(NODE_PATHS))
 
 
-def parse_json_body(content: bytes, model: type[Model], *, lenient: bool = False) -> Model:
+def parse_json_body[Model: BaseModel](content: bytes, model: type[Model], *, lenient: bool = False) -> Model:
     """Parse a JSON body that was read already, or raise RequestError.
 
     With `lenient`, values are first coerced from the forms in which people write them.
@@ -93,5 +91,5 @@ def parse_json_body(content: bytes, model: type[Model], *, lenient: bool = False
         errors = error.errors(include_url=False, include_input=False)[:DETAILS_MAX]
         details = tuple(f"{'.'.join(map(str, problem['loc'])) or 'body'}: {problem['msg']}" for problem in errors)
         raise RequestError("the request body has invalid fields", 400, details) from None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise RequestError("the request body is not valid JSON") from None

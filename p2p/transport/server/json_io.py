@@ -106,7 +106,7 @@ def require_valid_json(content: bytes) -> None:
         raise RequestError(f"the request body is nested more than {DEPTH_MAX} levels deep")
     try:
         json.loads(content.decode())
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise RequestError("the request body is not valid JSON") from None
 
 

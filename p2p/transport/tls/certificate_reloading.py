@@ -190,7 +190,7 @@ def _find_issuers(certificate: x509.Certificate, candidates: Sequence[bytes]) ->
         try:
             issuer = x509.load_der_x509_certificate(der)
             certificate.verify_directly_issued_by(issuer)
-        except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm, x509.InvalidVersion):
+        except ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm, x509.InvalidVersion:
             continue
         yield issuer
 

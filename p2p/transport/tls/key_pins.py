@@ -100,6 +100,6 @@ def create_node_key_context(data_dir: Path, configured: ssl.SSLContext | None) -
 def _read_public_key(certificate: bytes) -> str | None:
     try:
         key = x509.load_der_x509_certificate(certificate).public_key()
-    except (ValueError, UnsupportedAlgorithm, x509.InvalidVersion):
+    except ValueError, UnsupportedAlgorithm, x509.InvalidVersion:
         return None
     return encode_base64url(key.public_bytes_raw()) if isinstance(key, Ed25519PublicKey) else None

@@ -34,7 +34,7 @@ def load_pins(data_dir: Path) -> Mapping[str, str] | None:
     path = data_dir / IDENTITY_FOLDER / PINS_NAME
     try:
         return StoredPins.model_validate_json(path.read_bytes()).keys
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     except (OSError, ValidationError) as error:
         raise StorageError(f"{path} is damaged or unreadable; join again with a new token and folder") from error

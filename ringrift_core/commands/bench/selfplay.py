@@ -10,7 +10,6 @@ from copy import deepcopy
 from dataclasses import asdict, dataclass, replace
 from statistics import median
 from time import perf_counter
-from typing import TypeVar
 
 import numba
 import torch
@@ -25,8 +24,6 @@ from ringrift_core.search.evaluator import Evaluation, Positions
 from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.text_normalization import normalize_keyword
-
-Batch = TypeVar("Batch")
 
 RECORDED_BATCHES = 8  # batches recorded for the bare forward passes
 RECORD_EVERY = 40  # evaluator calls between two recorded batches
@@ -152,7 +149,7 @@ def _time_selfplay(playing: Iterator[list[PlayedGame]], selfplay: Selfplay, seco
     return (selfplay.search.counters.evaluated - before) / elapsed_s, elapsed_s
 
 
-def _measure_positions_per_s(
+def _measure_positions_per_s[Batch](
     run: Callable[[Batch], object], batches: list[Batch], sizes: list[int], seconds: float
 ) -> float:
     """Positions per second through `run`, measured for half of `seconds`."""

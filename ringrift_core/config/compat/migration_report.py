@@ -77,7 +77,7 @@ def _has_same_words(name: str, other: str) -> bool:
     other_words = other.split("_")
     if section != other_section or len(words) != len(other_words):
         return False
-    return len(words) > 1 and all(map(_is_same_word, words, other_words))
+    return len(words) > 1 and all(map(_is_same_word, words, other_words, strict=True))
 
 
 def _is_same_word(word: str, other: str) -> bool:

@@ -54,7 +54,7 @@ class RestrictedYamlLoader(yaml.SafeLoader):
 
     depth = 0
 
-    def compose_node(self, parent: yaml.Node | None, index: int) -> yaml.Node | None:
+    def compose_node(self, parent: yaml.Node | None, index: yaml.Node | int | None) -> yaml.Node:
         """Check the depth and refuse aliases; yaml calls this for every node."""
         if self.check_event(yaml.AliasEvent):
             raise self._error_at_next_event("aliases are not supported; use the value itself")
@@ -190,7 +190,7 @@ class _YamlNodeConverter:
         if len(node.value) <= NUMBER_CHARS_MAX and (is_clear or node.tag not in NUMBER_PATTERNS):
             try:
                 value = self._loader.construct_object(node)
-            except (ValueError, LookupError):  # errors that yaml does not catch when a tag does not fit its value
+            except ValueError, LookupError:  # errors that yaml does not catch when a tag does not fit its value
                 pass
             else:
                 assert value is None or isinstance(value, bool | int | float)

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from datetime import datetime
 from pathlib import Path
-from typing import Literal, Self, TypeVar
+from typing import Literal, Self
 
 from pydantic import AwareDatetime, ValidationError
 
@@ -37,9 +37,6 @@ class ChunkLine(FrozenRecordBase):
     series: str
     first: int  # number of the first block
     games: tuple[StoredGame, ...]
-
-
-Line = TypeVar("Line", JournalHeader, ChunkLine)
 
 
 class ChunkJournal:
@@ -123,7 +120,7 @@ class ChunkJournal:
         with self._wrap_os_errors():
             os.ftruncate(self._file, size_bytes)
 
-    def _parse_line(self, line: bytes, kind: type[Line]) -> Line | None:
+    def _parse_line[Line: (JournalHeader, ChunkLine)](self, line: bytes, kind: type[Line]) -> Line | None:
         """Parse a line. Return None if it is incomplete, damaged or from another job."""
         digest, _, content = line.partition(b" ")
         if not line.endswith(b"\n") or digest != self._line_digest(content[:-1]):

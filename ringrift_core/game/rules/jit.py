@@ -9,7 +9,7 @@ memoryviews, whose items are exact Python ints (a value that would not fit the a
 from collections.abc import Callable, MutableSequence, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import numba
 import numpy.typing as npt
@@ -23,7 +23,6 @@ Table = Sequence[int]
 Words = MutableSequence[int]
 Rows = Sequence[MutableSequence[int]]
 
-F = TypeVar("F", bound=Callable[..., Any])
 
 # The numba type of each word that the signature of an entry may use. Kernel folders add their named tuples.
 ARGUMENTS = {
@@ -74,7 +73,7 @@ def is_kernel_linking_enabled() -> bool:
     return COMPILED and ".".join(numba.__version__.split(".")[:2]) in LINKED_VERSIONS
 
 
-def kernel(function: F) -> F:
+def kernel[F: Callable[..., Any]](function: F) -> F:
     """Compile a scalar function that only kernels call (not cached by itself)."""
     if is_kernel_linking_enabled():
         from ringrift_core.game.rules.numba_linking import KernelDispatcher  # noqa: PLC0415 - fails with other versions
@@ -83,7 +82,7 @@ def kernel(function: F) -> F:
     return cast("F", numba.njit(nogil=True, error_model="numpy")(function))
 
 
-def entry(signature: str, *, parallel: bool = False) -> Callable[[F], F]:
+def entry[F: Callable[..., Any]](signature: str, *, parallel: bool = False) -> Callable[[F], F]:
     """Compile a function that Python calls, cached on disk and listed for `ringrift warmup`.
 
     `signature` names the type of each argument (ARGUMENTS), so that it can be compiled ahead of the first call.

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from time import monotonic, perf_counter, sleep, time  # noqa: TID251 - file times follow the wall clock
-from typing import IO, TypeVar
+from typing import IO
 
 from ringrift_core.config.environment import gpu_lease_path, is_background_training
 from ringrift_core.fallback_reports import ComputeFallback
@@ -34,7 +34,6 @@ QUIET = "quiet"  # the lease of a measurement
 TURN = "turn"  # the lock under which throttled jobs take turns
 SLOT = "slot"  # with a number: the lock of one selfplay process
 
-Item = TypeVar("Item")
 logger = logging.getLogger(__name__)
 
 
@@ -74,7 +73,7 @@ class GpuPriorityLease:
             self._renew_at = now + POLL_S
             self.set_expiry_after(min(LEASE_MAX_S, max(LEASE_MIN_S, LEASE_STEPS * step_s)))
 
-    def renew_per_batch(self, batches: Iterable[Item], *, shared: bool = False) -> Iterator[Item]:
+    def renew_per_batch[Item](self, batches: Iterable[Item], *, shared: bool = False) -> Iterator[Item]:
         """Yield the batches, and renew the lease whenever one is ready; if `shared`, selfplay gets a quota."""
         for batch in batches:
             if shared:
@@ -131,7 +130,7 @@ class SelfplayPauser:
         """A monotonic clock, in seconds, that does not advance during pauses."""
         return monotonic() - self._paused_s
 
-    def iter_ticks_with_pauses(self, ticks: Iterable[list[Item]]) -> Iterator[list[Item]]:
+    def iter_ticks_with_pauses[Item](self, ticks: Iterable[list[Item]]) -> Iterator[list[Item]]:
         """Yield the games of each tick, and empty ticks in a pause, so that the job still reports and can stop."""
         with _claim_selfplay_slot() as slot:
             for games in ticks:

@@ -94,7 +94,7 @@ def exit_with_parent(on_orphaned: Callable[[], None]) -> bool:
     parent = os.getppid()
     try:
         status = ctypes.CDLL(None, use_errno=True).prctl(PR_SET_PDEATHSIG, int(signal.SIGTERM), 0, 0, 0)
-    except (OSError, AttributeError):  # no such library, or one without the call
+    except OSError, AttributeError:  # no such library, or one without the call
         return False
     if os.getppid() != parent:  # it ended before the call above, so no signal will come
         on_orphaned()

@@ -128,7 +128,7 @@ def _open_lock(path: Path, stack: ExitStack) -> TextIO | None:
     try:
         make_folder(path.parent)
         return stack.enter_context(path.open("a", encoding="utf-8"))
-    except (OSError, StorageError):
+    except OSError, StorageError:
         return None
 
 
@@ -148,7 +148,7 @@ def _read_entry(path: Path, key: str) -> CachedTuning | None:
     """Read a cache file. Return None unless it is valid and has this key."""
     try:
         entry = json.loads(read_bounded(path, FILE_BYTES_MAX))
-    except (StorageError, ValueError, RecursionError):
+    except StorageError, ValueError, RecursionError:
         return None
     match entry:
         case {"form": stored_format} if stored_format != FORMAT:

@@ -39,7 +39,7 @@ class CpuTrainingNet(nn.Module):
         _, biases = packing.pack_residual_blocks(net, matrices)
         weights = packing.cell_embedding_table(net), torch.cat(matrices.parts), biases
         shift = packing.pad_channels(net, net.stem.globals(global_features), 1)
-        cells, pooled = TrunkAutogradFunction.apply(self._layout, inputs.cells.flatten(1), shift, *weights)  # type: ignore[no-untyped-call]
+        cells, pooled = TrunkAutogradFunction.apply(self._layout, inputs.cells.flatten(1), shift, *weights)
         return net.heads(
             packing.trim_channels(net, cells),
             packing.trim_channels(net, pooled),

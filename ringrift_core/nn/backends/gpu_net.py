@@ -37,7 +37,7 @@ class GpuNet:
         self._pinned = device.type == "cuda"
         self._module: Any = torch.get_device_module(device)
         # Use the memory format of the inputs, or each convolution would convert its weights.
-        self._net: Net = deepcopy(net).to(device, dtype).freeze().to(memory_format=torch.channels_last)  # type: ignore[call-overload]
+        self._net: Net = deepcopy(net).to(device, dtype).freeze().to(memory_format=torch.channels_last)
         self._trunk = CompiledTrunk(self._net) if compiled else None
         self._stream = self._module.current_stream(device)
         self._fetched = self._module.Event(blocking=True)  # the waiting thread sleeps and leaves its core to others

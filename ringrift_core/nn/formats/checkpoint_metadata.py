@@ -118,7 +118,7 @@ def parse_zip_comment(content: bytes) -> dict[str, Any] | None:
     """Return the unchecked fields in a ZIP archive's comment, or None if the comment is not a JSON object."""
     try:
         fields = json.loads(read_zip_comment(content) or b"")
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return fields if isinstance(fields, dict) else None
 
@@ -144,11 +144,11 @@ def _check_compatible(path: Path, fields: Mapping[str, Any], key: ConfigKey | No
             raise StorageError(f"{path}: incompatible net: its {name} is {fields[name]!r}, but it must be {value!r}")
     try:
         normalize_size(fields["arch"])
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise StorageError(
             f"{path}: unknown net size: its arch is {fields['arch']!r}; the known sizes are {SIZE_CHOICES}"
         ) from None
     try:
         ConfigKey.parse(fields["config_key"])
-    except (RulesError, TypeError):
+    except RulesError, TypeError:
         raise StorageError(f"{path}: its config_key {fields['config_key']!r} is not a known game") from None

@@ -70,7 +70,7 @@ def parse_safetensors_header(content: bytes) -> tuple[dict[str, Any], int] | Non
     end = LENGTH_BYTES + int.from_bytes(content[:LENGTH_BYTES], "little")
     try:
         header = json.loads(content[LENGTH_BYTES:end]) if end <= START_BYTES else None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return (header, end) if isinstance(header, dict) else None
 

@@ -4,7 +4,7 @@ numba cannot keep an array in registers, so this loop is written in LLVM's instr
 every processor; only the size of a tile depends on how many registers there are.
 """
 
-from typing import Any, TypeAlias
+from typing import Any
 
 from llvmlite import ir
 from numba import types
@@ -25,7 +25,7 @@ VECTOR = ir.VectorType(FLOAT, LANES)
 UNDEFINED = VECTOR(ir.Undefined)
 SPLAT_MASK = ir.VectorType(INT, LANES)([0] * LANES)
 
-Value: TypeAlias = Any  # a type, number or array of numba or LLVM, which have no types for Python
+type Value = Any  # a type, number or array of numba or LLVM, which have no types for Python
 
 
 @intrinsic  # type: ignore[untyped-decorator]

@@ -82,7 +82,7 @@ def build_choice_response(name: str, request: request_schemas.ChoiceRequest) -> 
     """Build the response of `/ai/choice/NAME`. Raises InvalidArgumentError if the options do not fit this choice."""
     try:
         option = max(request.options, key=CHOICE_SCORES[name])
-    except (KeyError, TypeError, AttributeError):
+    except KeyError, TypeError, AttributeError:
         raise InvalidArgumentError(f"the options do not have the fields of a {name} choice") from None
     return {"selectedOption": option, "aiType": "heuristic", "difficulty": request.difficulty}
 

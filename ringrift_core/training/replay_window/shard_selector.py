@@ -9,7 +9,7 @@ import hashlib
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from ringrift_core.selfplay.shard_manifest import STEM_DIGITS
 from ringrift_core.training.replay_window.window_size import WINDOW_MIN, recent_window_size, replay_window_size
@@ -68,9 +68,6 @@ class SamplingSettings(Protocol):
         """The number of newest samples from which the run draws, or 0 to derive it from the other settings."""
 
 
-Shard = TypeVar("Shard", bound=SelectableShard)
-
-
 @dataclass(frozen=True)
 class ShardSelector:
     """Selects the shards that a run reads from its replay window."""
@@ -116,13 +113,13 @@ class ShardSelector:
         shard_hash = int(stem, 16) ^ self._seed_hash
         return shard_hash < self._sampling_hash_threshold
 
-    def order_by_priority(self, shards: Collection[Shard]) -> Iterator[Shard]:
+    def order_by_priority[Shard: SelectableShard](self, shards: Collection[Shard]) -> Iterator[Shard]:
         """Yield shards in the order in which a run takes them: sampled ones, then the others, each newest first."""
         for is_sampled in (True, False):
             group = (shard for shard in shards if self.is_shard_sampled(shard.sha256[:STEM_DIGITS]) is is_sampled)
             yield from sorted(group, key=newest_first_key)
 
-    def select_shards(
+    def select_shards[Shard: SelectableShard](
         self, ordered: Iterable[Shard], is_sound: Callable[[Shard], bool] = lambda _: True
     ) -> list[Shard]:
         """Take shards, as from `order_by_priority`, until they have enough samples; the result has the newest first.

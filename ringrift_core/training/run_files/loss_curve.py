@@ -39,7 +39,7 @@ def _parse_points(content: bytes) -> Iterator[LoggedLosses]:
     for line in content.splitlines():
         try:
             entry = json.loads(line)
-        except (ValueError, RecursionError):  # half a line of a writer that is running or was killed
+        except ValueError, RecursionError:  # half a line of a writer that is running or was killed
             continue
         if not isinstance(entry, dict) or type(entry.get("step")) is not int:
             continue

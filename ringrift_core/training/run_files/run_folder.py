@@ -34,7 +34,7 @@ def parse_immutable_settings(content: bytes) -> object:
     """Parse a `run.json` and drop the settings that may change on resuming. Return None if it is not JSON."""
     try:
         run = json.loads(content)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     match run:
         case {"spec": dict(spec)}:
@@ -77,7 +77,7 @@ def read_window_shard_digests(folder: Path) -> tuple[str, ...]:
         return ()
     try:
         return tuple(str(shard["sha256"]) for shard in json.loads(read_bounded(path, WINDOW_BYTES_MAX))["shards"])
-    except (ValueError, TypeError, LookupError, RecursionError):
+    except ValueError, TypeError, LookupError, RecursionError:
         raise StorageError(f"{path}: damaged") from None
 
 

@@ -38,7 +38,7 @@ def read_train_state(path: Path) -> TrainState:
     stored = parse_torch_file(path, read_bounded(path, STATE_BYTES_MAX), FORMAT)
     try:
         state = TrainState(str(stored["run"]), StreamCursor(**stored["cursor"]), dict(stored["trainer"]))
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         raise StorageError(f"{path}: not a training state file") from None
     if any(type(number) is not int or number < 0 for number in astuple(state.cursor)):
         raise StorageError(f"{path}: not a training state file: its saved position in the training data is invalid")

@@ -68,7 +68,8 @@ def compiled(tmp_path_factory: pytest.TempPathFactory) -> Path:
     (folder / "bot.mts").write_text(printed("typescript"))
     (folder / "package.json").write_text('{"type": "module"}')
     checks = ("--strict", "--noUncheckedIndexedAccess", "--exactOptionalPropertyTypes", "--skipLibCheck")
-    command = ["node", TSC, *checks, "--target", "es2022", "--module", "nodenext", "bot.mts"]
+    output = ("--target", "es2022", "--module", "nodenext", "--rewriteRelativeImportExtensions")
+    command = ["node", TSC, *checks, *output, "bot.mts"]
     done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout
     return folder
@@ -87,7 +88,7 @@ def test_the_python_program_of_the_guide_plays_whole_games(server: ServeProcess)
 
 @pytest.mark.timeout(300 * SCALE)
 def test_the_typescript_program_of_the_guide_plays_whole_games(server: ServeProcess, compiled: Path):
-    assert games_played("node", compiled / "bot.mjs", server.url) == GAMES
+    assert games_played("node", compiled / "bot.mts", server.url) == GAMES
 
 
 def test_a_request_of_the_typescript_client_waits_until_its_failed_worker_is_back(server: ServeProcess, compiled: Path):

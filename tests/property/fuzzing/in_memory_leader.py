@@ -219,7 +219,7 @@ class InMemoryLeader:
         request: Any = FakeRequest(path, sender, content)
         try:
             await self._handlers[f"POST {path}"](request)
-        except (RequestError, RulesError):
+        except RequestError, RulesError:
             return False
         return True
 

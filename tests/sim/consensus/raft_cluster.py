@@ -127,7 +127,7 @@ class SimVoter:
             return
         try:
             effects = self.raft.tick()
-        except (PowerCutError, StorageError):
+        except PowerCutError, StorageError:
             self.world.record_death(self)
             return
         self.ticks += 1

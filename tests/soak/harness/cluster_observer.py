@@ -54,7 +54,7 @@ class ClusterObserver:
             try:
                 for row in self._rows(name):
                     self._note(name, row)
-            except (OSError, http.client.HTTPException, ValueError):
+            except OSError, http.client.HTTPException, ValueError:
                 self._ended.wait(PAUSE_S)
 
     def _note(self, name: str, row: dict[str, Any]) -> None:

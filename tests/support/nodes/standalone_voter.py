@@ -4,13 +4,10 @@ import asyncio
 import socket
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
-from typing import Generic, Self, TypeVar
+from typing import Self
 
 from p2p.consensus.voter_replica import RaftConsensus
 from tests.support.system.waiting import DEADLINE_S
-
-S = TypeVar("S")
-R = TypeVar("R")
 
 
 @asynccontextmanager
@@ -41,7 +38,7 @@ async def open_listener(port: int) -> socket.socket:
             await asyncio.sleep(0.02)
 
 
-class StandaloneVoter(RaftConsensus[S, R], Generic[S, R]):
+class StandaloneVoter[S, R](RaftConsensus[S, R]):
     """A voter without the rest of a node: it has a port of its own while it runs."""
 
     port = 0

@@ -23,6 +23,4 @@ def unreadable(path: Path, *, can_stat: bool = True, code: int = errno.EACCES):
     with ExitStack() as stack:
         for module, name in [(io, "open"), (os, "listdir"), (os, "scandir"), *([] if can_stat else [(os, "stat")])]:
             stack.enter_context(patch.object(module, name, guard(getattr(module, name))))
-        if not can_stat:  # as since Python 3.14
-            stack.enter_context(patch.object(Path, "exists", lambda self: os.path.exists(self)))  # noqa: PLW0108
         yield

@@ -9,12 +9,18 @@ from tests.support.system.virtual_time import VirtualLoop
 HUNG_S = 1e7
 
 
+class InlineFuture(Future):
+    def add_done_callback(self, callback):
+        """Call back in the loop's next turn, so that a task that awaits this gives way, as it would for a thread."""
+        asyncio.get_running_loop().call_soon(callback, self)
+
+
 class InlineExecutor(Executor):
     def __init__(self, *_args, **_options):
         self.is_shut_down = False
 
     def submit(self, function, /, *args, **options):
-        future = Future()
+        future = InlineFuture()
         try:
             future.set_result(function(*args, **options))
         except Exception as error:  # noqa: BLE001 - the future's reader gets it

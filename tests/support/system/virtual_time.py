@@ -7,9 +7,7 @@ loop sees nothing to do, and its time jumps to the next timeout.
 import asyncio
 import selectors
 from collections.abc import Coroutine
-from typing import Any, TypeVar
-
-Result = TypeVar("Result")
+from typing import Any
 
 
 class _VirtualTimeSelector(selectors.DefaultSelector):
@@ -39,8 +37,12 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     def time(self) -> float:
         return self._jumping.now
 
+    async def shutdown_default_executor(self, timeout: float | None = None) -> None:  # noqa: ASYNC109
+        """Wait without the timeout, to which the time would jump at once."""
+        await super().shutdown_default_executor()
 
-def run_virtual(main: Coroutine[Any, Any, Result]) -> Result:
+
+def run_virtual[Result](main: Coroutine[Any, Any, Result]) -> Result:
     """Run to the end, as `asyncio.run`, on virtual time."""
     with asyncio.Runner(loop_factory=VirtualLoop) as runner:
         return runner.run(main)

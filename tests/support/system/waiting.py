@@ -4,9 +4,8 @@ import asyncio
 import subprocess
 import time
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
-T = TypeVar("T")
 DEADLINE_S = 120.0  # for whatever must happen: only a failing test waits so long
 POLL_S = 0.1
 POLL_S_MAX = 0.4
@@ -17,7 +16,7 @@ def poll_interval(waited_s: float) -> float:
     return min(POLL_S_MAX, max(POLL_S, waited_s / 10))
 
 
-def wait_until(
+def wait_until[T](
     holds: Callable[[], T],
     what: str | Callable[[], object] = "the condition",
     *,
@@ -35,7 +34,7 @@ def wait_until(
     return found
 
 
-async def until(holds: Callable[[], T], *, limit_s: float = DEADLINE_S, poll_s: float = 0.01) -> T:
+async def until[T](holds: Callable[[], T], *, limit_s: float = DEADLINE_S, poll_s: float = 0.01) -> T:
     """The first true result of `holds`; TimeoutError at the deadline."""
     async with asyncio.timeout(limit_s):
         while not (found := holds()):  # noqa: ASYNC110 - there is no event to wait for

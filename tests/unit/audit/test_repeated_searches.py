@@ -237,7 +237,7 @@ class GivenSearches:
             targets = [targets[row] for row in self.rows]
             np.put_along_axis(values, self.samples.agents[self.rows], self.samples.root_value[self.rows], 1)
         else:
-            targets = map(np.equal, legal, played if finding == "played" else other)
+            targets = map(np.equal, legal, played if finding == "played" else other, strict=True)
         return SimpleNamespace(
             target=np.concatenate([*targets], dtype=np.float32), values=values, best=other, drawn=played
         )

@@ -333,7 +333,7 @@ def test_peers_are_a_list_and_the_node_itself_is_no_stranger():
 def test_doctor_ends_with_1_when_a_check_fails(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     from p2p.doctor.facts import DataFolderFacts, LibraryFacts
 
-    learner = LibraryFacts(python=(3, 12, 0), ringrift="x", torch="2.6.0", numba="0.62", kernels_kept=True)
+    learner = LibraryFacts(python=(3, 14, 0), ringrift="x", torch="2.6.0", numba="0.62", kernels_kept=True)
     monkeypatch.setattr("p2p.doctor.machine_probe.probe_libraries", lambda: learner)
     monkeypatch.setattr(
         "p2p.doctor.machine_probe.probe_folder", lambda _folder, held: DataFolderFacts(used=False, held=held)

@@ -62,7 +62,7 @@ def test_games_have_the_line_where_they_begin(tmp_path):
         ),
         (b'{"id": 1}\n{"id": "caf\xe9"}', "from line 2 on: .* is not UTF-8"),
         ("{}".encode("utf-16-le"), "UTF-16 without a byte-order mark; save the file as UTF-8"),
-        (b'{"id": 1}\n{\n"id": 1,\n}', r"games.json:4: not valid JSON: .*, at column 1, '}'"),
+        (b'{"id": 1}\n{\n"id": 1,\n}', "games.json:3: not valid JSON: .*trailing comma.*, at column 8"),
         (b'{"id": 1}\n{"id"', "games.json:2: not valid JSON: .*, at its end"),
         (b"[" * 100_000, "games.json:1: the JSON is nested too deeply to be a game record"),
         (b"{}\n[{}, 7]", "games.json:2: a game must be a JSON object"),

@@ -240,7 +240,7 @@ def test_a_restart_keeps_the_window_the_net_version_and_the_initial_weights(mach
     torch.rand(1)
     second = machine.prepare().trainer.average
     assert (second.arch.version, machine.reported("window", "sha256")) == (version, window)
-    assert all(map(torch.equal, first.parameters(), second.parameters()))
+    assert all(map(torch.equal, first.parameters(), second.parameters(), strict=True))
 
 
 @pytest.mark.parametrize(("weights_min", "is_rounded"), [(1, True), (10**9, False)])

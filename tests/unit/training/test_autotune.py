@@ -103,7 +103,7 @@ def test_real_steps_are_timed_and_leave_the_net_as_it_is(tmp_path):
     assert choice.precision in PRECISIONS
     assert choice.positions_per_s > 0
     assert set(asked) == {1, 8}
-    assert all(map(torch.equal, before, net.parameters()))
+    assert all(map(torch.equal, before, net.parameters(), strict=True))
 
 
 class Machine:

@@ -274,7 +274,7 @@ def run_on(trainer: Trainer, batches: list[Batch], first: int, last: int) -> Non
 
 def assert_equal_states(one: Trainer, other: Trainer) -> None:
     for mine, yours in ((one.net, other.net), (one.average, other.average)):
-        assert all(map(torch.equal, weights(mine), weights(yours)))
+        assert all(map(torch.equal, weights(mine), weights(yours), strict=True))
     assert one.step_number == other.step_number
     moments, others = (list(it._optimiser.state_dict()["state"].values()) for it in (one, other))
     for mine, yours in zip(moments, others, strict=True):
@@ -307,7 +307,7 @@ def test_a_state_without_the_moments_is_not_the_same(batches):
     resumed = trainer_of()
     resumed.load_state_dict(state)
     run_on(resumed, batches, 5, 8)
-    assert not all(map(torch.equal, weights(resumed.net), weights(straight.net)))
+    assert not all(map(torch.equal, weights(resumed.net), weights(straight.net), strict=True))
 
 
 @pytest.mark.parametrize("head", ["ownership", "score"])
@@ -447,4 +447,4 @@ def test_merged_weights_replace_both_the_net_and_its_average():
     merged = trainer.flat_weights() + 1
     trainer.load_flat_weights(merged)
     assert torch.equal(trainer.flat_weights(), merged)
-    assert all(map(torch.equal, trainer.net.parameters(), trainer.average.parameters()))
+    assert all(map(torch.equal, trainer.net.parameters(), trainer.average.parameters(), strict=True))

@@ -407,7 +407,7 @@ def test_a_killed_service_has_kept_what_it_acknowledged():
         try:
             asyncio.run(run(disk, acknowledged))
             finished = True
-        except (BaseExceptionGroup, Exception):  # noqa: BLE001 - whatever a dead disk leads to
+        except BaseExceptionGroup, Exception:  # noqa: BLE001 - whatever a dead disk leads to
             disk.power_up(DiskFaults())
             asyncio.run(run(disk, acknowledged))
         cut_at += 1

@@ -94,7 +94,7 @@ class FakeChild:
     async def send_and_drain(self, message: ToRaft) -> None:
         self.told.append(message)
 
-    async def read_messages(self) -> AsyncGenerator[ToControl, None]:
+    async def read_messages(self) -> AsyncGenerator[ToControl]:
         while (message := await self.says.get()) is not None:
             yield message
 

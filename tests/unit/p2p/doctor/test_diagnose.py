@@ -63,7 +63,7 @@ def node(tmp_path, monkeypatch):
     monkeypatch.setattr(machine_probe, "probe_disk", lambda *_: disk)
     monkeypatch.setattr(machine_probe, "probe_folder", lambda *_, **__: node.folder)
     monkeypatch.setattr(machine_probe, "probe_gpus", lambda _: GpuFacts())
-    monkeypatch.setattr(machine_probe, "probe_libraries", lambda: LibraryFacts(python=(3, 12, 0), ringrift="1"))
+    monkeypatch.setattr(machine_probe, "probe_libraries", lambda: LibraryFacts(python=(3, 14, 0), ringrift="1"))
     return node
 
 

@@ -33,7 +33,7 @@ from p2p.doctor.machine_checks import (
 OK, WARN, FAIL = Severity.INFO, Severity.WARNING, Severity.CRITICAL
 GB = 10**9
 LEARNER = LibraryFacts(
-    python=(3, 12, 1), ringrift="0.1.0", torch="2.10.0", numba="0.62.0", kernels_kept=True, kernels_compiled=True
+    python=(3, 14, 2), ringrift="0.1.0", torch="2.14.0", numba="0.62.0", kernels_kept=True, kernels_compiled=True
 )
 DISK = DiskFacts(folder="/node", exists=True, free_bytes=50 * GB, floor_bytes=2 * GB, inodes=1000, inodes_free=900)
 MEMORY = MemoryFacts(total_bytes=100 * GB, free_bytes=50 * GB)
@@ -110,8 +110,8 @@ def test_a_process_may_have_enough_files_open(soft: int, level: Severity):
     ("change", "level"),
     [
         ({}, OK),
-        ({"python": (3, 11, 0)}, OK),
-        ({"python": (3, 10, 9)}, FAIL),
+        ({"python": (3, 14, 0)}, OK),
+        ({"python": (3, 13, 9)}, FAIL),
         ({"python": (3, 15, 0)}, WARN),
         ({"trouble": "did not start"}, FAIL),
     ],
@@ -123,9 +123,10 @@ def test_python_is_new_enough_and_starts(change: dict[str, object], level: Sever
 @pytest.mark.parametrize(
     ("torch", "level"),
     [
-        ("2.10.0", OK),
-        ("2.13.0+cpu", OK),
+        ("2.14.0", OK),
+        ("2.16.0+cpu", OK),
         ("3.0", OK),
+        ("2.13.0", FAIL),
         ("2.9.1", FAIL),
         ("1.13.1", FAIL),
         ("nightly", FAIL),

@@ -155,7 +155,7 @@ def test_a_process_finds_what_jobs_would_find():
 
 
 def test_a_process_that_dies_costs_its_facts_only():
-    found = _probe_in_subprocess(LibraryFacts(python=(3, 12, 0), ringrift="x"), ["folder"])
+    found = _probe_in_subprocess(LibraryFacts(python=(3, 14, 0), ringrift="x"), ["folder"])
     assert "IndexError" in found.trouble
 
 
@@ -363,7 +363,7 @@ def test_every_check_is_in_the_report(tmp_path: Path):
         cores=CpuCoreFacts(usable=2),
         memory=MemoryFacts(total_bytes=2, free_bytes=2),
         files=OpenFileLimitFacts(soft=4096, hard=4096),
-        learner=LibraryFacts(python=(3, 12, 0), ringrift="0.1.0"),
+        learner=LibraryFacts(python=(3, 14, 0), ringrift="0.1.0"),
         gpus=GpuFacts(),
         listening=ListenHostAndTlsFacts(host="127.0.0.1"),
         folder=DataFolderFacts(used=False),

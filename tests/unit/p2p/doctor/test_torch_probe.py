@@ -17,7 +17,7 @@ def check(monkeypatch, version, architectures, capability):
     monkeypatch.setattr(torch.cuda, "device_count", lambda: 2)
     monkeypatch.setattr(torch.cuda, "get_device_name", ("RTX 4090", "Other").__getitem__)
     monkeypatch.setattr(torch.cuda, "get_device_capability", ((8, 9), capability).__getitem__)
-    learner = LibraryFacts(python=(3, 12, 0), ringrift="1", **probe_torch())
+    learner = LibraryFacts(python=(3, 14, 0), ringrift="1", **probe_torch())
     return check_torch_can_use_gpus(GpuFacts(driver=True, devices=("RTX 4090", "Other")), learner)
 
 

@@ -4,7 +4,6 @@ import asyncio
 import json
 from collections.abc import Coroutine
 from types import SimpleNamespace
-from typing import TypeVar
 
 import pytest
 
@@ -20,7 +19,6 @@ from p2p.transport.server.error_responses import RequestError
 from tests.support.builders.champion_ratings import queue_rating
 from tests.support.builders.cluster_state import GAME, A, StateBuilder, rating_outcome, training, training_outcome
 
-T = TypeVar("T")
 FILE = FileRef(kind="net", game=GAME, sha256="a" * 64, size_bytes=2_000_000, chunks="a" * 64, at=1, own=True)
 
 
@@ -79,7 +77,7 @@ class Leader:
         self.current_voters = set(self.cluster.state.voters)
 
 
-def do(work: Coroutine[None, None, T]) -> T:
+def do[T](work: Coroutine[None, None, T]) -> T:
     return asyncio.run(work)
 
 

@@ -197,12 +197,12 @@ def test_no_loader_and_no_descriptor_is_left(data, children):
 
 def test_loaders_end_with_a_training_that_is_killed(tmp_path):
     shard(tmp_path)
-    shared = set(os.listdir("/dev/shm"))
     with subprocess.Popen([sys.executable, "-c", TRAINING, tmp_path], stdout=subprocess.PIPE, text=True) as run:
         assert run.stdout is not None
         loaders = [psutil.Process(int(pid)) for pid in run.stdout.readline().split()]
         assert len(loaders) == 2
-        assert set(os.listdir("/dev/shm")) <= shared
+        for process in (psutil.Process(run.pid), *loaders):
+            assert [it.path for it in (*process.memory_maps(), *process.open_files()) if "/dev/shm" in it.path] == []
         run.send_signal(signal.SIGKILL)
     _, alive = psutil.wait_procs(loaders, timeout=DEADLINE_S)
     assert [it for it in alive if it.status() != psutil.STATUS_ZOMBIE] == []

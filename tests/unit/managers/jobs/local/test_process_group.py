@@ -63,5 +63,5 @@ def test_a_group_ends_with_its_leader_and_is_not_signalled_once_reaped(monkeypat
     group.signal(signal.SIGTERM)
     group.close()
     assert swept_marks == ["mark"]
-    assert signals == ([signal.SIGKILL] if hasattr(os, "waitid") else [])
+    assert signals == [signal.SIGKILL]
     assert (group.stdout.closed, group.stderr.closed) == (True, True)

@@ -15,6 +15,11 @@ from p2p.transport.socket_path import socket_file_name, write_socket_record
 from ringrift_core.errors import RingriftError
 
 
+class SilentFile(io.BytesIO):
+    def readline(self, _size):
+        raise TimeoutError
+
+
 class ScriptedSocket(contextlib.nullcontext):
     def __init__(self):
         super().__init__(self)
@@ -37,9 +42,7 @@ class ScriptedSocket(contextlib.nullcontext):
         self.sent += data
 
     def makefile(self, _mode):
-        if not self.responses:
-            raise TimeoutError
-        return io.BytesIO(self.responses.pop(0))
+        return io.BytesIO(self.responses.pop(0)) if self.responses else SilentFile()
 
     def close(self):
         pass
