@@ -172,6 +172,15 @@ int fstatat64(int folder, const char *path, struct stat64 *status, int flags) {
     return slow_mtime(REAL(fstatat64)(folder, path, status, flags), status);
 }
 
+/* Programs that are built for a glibc before 2.33, such as conda's Python, call these instead. */
+int __xstat64(int version, const char *path, struct stat64 *status) { return stat64(path, status); }
+int __lxstat64(int version, const char *path, struct stat64 *status) { return lstat64(path, status); }
+int __fxstat64(int version, int file, struct stat64 *status) { return fstat64(file, status); }
+
+int __fxstatat64(int version, int folder, const char *path, struct stat64 *status, int flags) {
+    return fstatat64(folder, path, status, flags);
+}
+
 /* ---- cores ---- */
 
 int sched_getaffinity(pid_t pid, size_t size, cpu_set_t *cpus) {

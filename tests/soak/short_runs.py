@@ -24,7 +24,7 @@ ON_LOOPBACK = (
     "tests.soak.backups FOLDER 4",
     "tests.soak.dashboard_cluster FOLDER",
     "tests.soak.dashboard_games FOLDER --games 1",
-    "tests.soak.environments FOLDER lowest",
+    "tests.soak.environments FOLDER",
     "tests.soak.experiment_guests FOLDER",
     "tests.soak.experiments FOLDER --experiments 1",
     "tests.soak.finalize FOLDER single",

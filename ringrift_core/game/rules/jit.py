@@ -6,6 +6,7 @@ rules and themselves only. With NUMBA_DISABLE_JIT=1 the same source runs as plai
 memoryviews, whose items are exact Python ints (a value that would not fit the array raises instead of wrapping).
 """
 
+import threading
 from collections.abc import Callable, MutableSequence, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -15,8 +16,13 @@ import numba
 import numpy.typing as npt
 from numba import config as numba_config
 from numba import types
+from numba.np.ufunc import parallel as numba_parallel
 
 from ringrift_core.game.rules.jit_cache import KernelDiskCache, can_cache, open_disk_cache
+
+# numba takes Python's start method "forkserver" for "fork", and would guard the start of its threads with a named
+# semaphore. That needs a process to track it, and stays in /dev/shm when a job's process group is killed.
+numba_parallel._backend_init_process_lock = threading.RLock()  # noqa: SLF001
 
 # what kernels see: arrays when compiled, memoryviews of them when not
 Table = Sequence[int]
@@ -44,7 +50,7 @@ ARGUMENTS = {
     "states_of": types.Array(types.int16, 3, "C"),  # [games, nodes, words]
 }
 COMPILED = not numba_config.DISABLE_JIT
-LINKED_VERSIONS = frozenset({"0.64", "0.65", "0.66", "0.67", "0.68"})
+LINKED_VERSIONS = frozenset({"0.68"})
 """Versions of numba for which numba_linking.py compiles, in less than half the time; others compile the usual way."""
 
 

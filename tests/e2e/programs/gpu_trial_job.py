@@ -1,6 +1,6 @@
 """`python -m tests.e2e.programs.gpu_trial_job net|job SPEC_FILE`: the programs of `doctor --gpu` on simulated GPUs.
 
-RINGRIFT_PLANTED names faults: `fp32`: jobs evaluate small batches in fp32; `no-cuda`: PyTorch finds no GPU; `leak`:
+RINGRIFT_PLANTED names faults: `fp32`: jobs evaluate small batches in fp32; `no-cuda`: PyTorch is a CPU build; `leak`:
 each net gets a new CUDA stream.
 """
 
@@ -38,6 +38,8 @@ if __name__ == "__main__":
     training.LOG_EVERY = 10
     if "no-cuda" not in PLANTED:
         plug_in(program, exact_max=bare_net.COMPARED if program == "net" else 0)  # the doctor compares with the CPU
+    else:
+        torch.version.cuda = None
     # These GPUs run in real time, so the tuner's choice would depend on the host's load.
     settings = TunedSettings("bf16", 256, 0.0)
     if "fp32" in PLANTED:
