@@ -44,7 +44,8 @@ SERVE = (
 MOVE = """curl -s localhost:8760/move -d '{"game": "hex8_2p", "plies": ["P 0,0 2"]}'"""
 TOKENS = "RINGRIFT_CLUSTER_AUTH_TOKEN=0123456789abcdef RINGRIFT_ADMIN_TOKEN=fedcba9876543210"
 PASSING = ("/proc", "/run", "/sys", "/tmp", "/var/log", "/var/tmp", "/var/lib/systemd", "/etc/*-")
-SKIPPED = " -o ".join(f"-path '{path}'" for path in PASSING)
+PYTHON_CACHES = "/usr/local/lib/*/__pycache__"  # of the standard library, which any use of Python writes
+SKIPPED = " -o ".join(f"-path '{path}'" for path in (*PASSING, PYTHON_CACHES))
 FIND = f"find / -xdev \\( {SKIPPED} \\) -prune -o"
 FILES = f"({FIND} -type f -print0 | xargs -0 sha1sum; {FIND} ! -type f -printf '%y %p %l\\n') | sort"
 IMAGE = "localhost/ringrift-test"
