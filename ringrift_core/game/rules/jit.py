@@ -6,8 +6,8 @@ rules and themselves only. With NUMBA_DISABLE_JIT=1 the same source runs as plai
 memoryviews, whose items are exact Python ints (a value that would not fit the array raises instead of wrapping).
 """
 
-import threading
 from collections.abc import Callable, MutableSequence, Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, cast
@@ -21,8 +21,9 @@ from numba.np.ufunc import parallel as numba_parallel
 from ringrift_core.game.rules.jit_cache import KernelDiskCache, can_cache, open_disk_cache
 
 # numba takes Python's start method "forkserver" for "fork", and would guard the start of its threads with a named
-# semaphore. That needs a process to track it, and stays in /dev/shm when a job's process group is killed.
-numba_parallel._backend_init_process_lock = threading.RLock()  # noqa: SLF001
+# semaphore. That needs a process to track it, and stays in /dev/shm when a job's process group is killed. numba has a
+# second lock for threads.
+numba_parallel._backend_init_process_lock = nullcontext()  # noqa: SLF001
 
 # what kernels see: arrays when compiled, memoryviews of them when not
 Table = Sequence[int]
