@@ -213,4 +213,5 @@ def test_threads_are_doubled_up_to_all_cores():
 @pytest.mark.skipif(platform.machine() != "x86_64", reason="the variables name instructions of x86")
 def test_narrowed_instructions_are_seen(monkeypatch):
     monkeypatch.setenv("ONEDNN_MAX_CPU_ISA", "SSE41")
-    assert "AVX" not in detect_cpu_instruction_sets()["oneDNN"]
+    # Newer versions of oneDNN have no code for SSE 4.1, and fall back to plain x86-64.
+    assert detect_cpu_instruction_sets()["oneDNN"] in {"Intel SSE4.1", "Intel 64"}
