@@ -1,5 +1,7 @@
 """The environment with which a rented machine starts."""
 
+import ast
+
 import pytest
 
 from p2p.rental.launch_spec import build_launch_spec
@@ -29,3 +31,10 @@ def test_only_a_plan_with_its_own_image_starts_in_ssh_mode():
 def test_an_option_that_the_shell_would_split_is_refused():
     with pytest.raises(InvalidArgumentError, match="spaces"):
         build_launch_spec("name", "token", "source", options=["--cores 2"])
+
+
+def test_the_watchdog_needs_no_new_syntax_so_it_ends_a_machine_whose_python_is_too_old_for_the_node():
+    script = build_launch_spec("name", "token", "http://renter/source").start
+    watchdog = script.split("END_OF_PROGRAM'\n")[1].split("\nEND_OF_PROGRAM")[0]
+    assert "def self_destruct" in watchdog
+    ast.parse(watchdog, feature_version=(3, 11))
