@@ -29,7 +29,7 @@ from ringrift_core.players.names import EXPERT, EXPERT_V2, EXPERTS, expert_net_p
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.checkpoint_import import ADAPT, RECHECK, AdmittedNet, register_verified_net
 from ringrift_core.registry.model_files import SIZE_MAX, file_sha256
-from ringrift_core.storage import exists
+from ringrift_core.storage import stat_if_exists
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.registry")
 VERSION = re.compile("versions/([0-9a-f]{64})[.]pth")  # a net of the registry, below `models/`
@@ -290,14 +290,14 @@ def resolve_model_path(folder: NodeFolder, model_path: str, key: ConfigKey | Non
         requested = (folder.root if requested.parts[:1] == (folder.models.name,) else folder.models) / requested
     try:
         path = requested.resolve()
-        size_bytes = path.stat().st_size if exists(path) and path.is_file() else None
+        status = stat_if_exists(path)
     except StorageError, OSError, ValueError:  # a path that is too long, a loop of links, or an invalid name
         raise InvalidArgumentError(f"{model_path[:TEXT_CHARS_MAX]!r} is not a path") from None
 
     if models not in path.parents:
         raise InvalidArgumentError(f"{model_path!r} is not inside {folder.models}; copy the net there")
-    if size_bytes is None:
+    if status is None or not path.is_file():
         raise StorageError(f"{path}: this file does not exist")
-    if size_bytes > SIZE_MAX:
+    if status.st_size > SIZE_MAX:
         raise InvalidArgumentError(f"{path}: exceeds the limit of {SIZE_MAX} bytes for a net")
     return path
