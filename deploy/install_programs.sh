@@ -135,7 +135,7 @@ warn_about_gpus() {
     elif [ "$build" != "$best" ]; then
         warn "these GPUs suit PyTorch's $best build, not $build; to switch, remove $venv and install with TORCH_BUILD=$best"
     elif ! sh "$source/deploy/bootstrap/compiler.sh" check "$python"; then
-        warn "nets run slower on GPUs without a C compiler and Python's headers; on Debian or Ubuntu: apt-get install gcc python3-dev"
+        warn "nets run slower on GPUs without a C compiler and Python's headers; on Debian or Ubuntu: apt-get install gcc python$python_version-dev"
     fi
 }
 

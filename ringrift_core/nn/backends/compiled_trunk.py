@@ -27,7 +27,7 @@ BACKEND: dict[str, Any] = {
     "options": {"compile_threads": 1},  # otherwise it starts up to 32 processes, each with its own PyTorch
 }
 COMPILE_ERRORS = (RuntimeError, OSError, ImportError, SubprocessError)  # no C compiler or Triton, old GPU, full disk
-REMEDY = "compiling needs Triton, a C compiler and Python's headers (Debian, Ubuntu: apt install gcc python3-dev)"
+REMEDY = "compiling needs Triton, a C compiler and Python's headers (Debian, Ubuntu: apt install gcc python3.14-dev)"
 
 logger = logging.getLogger(__name__)
 
