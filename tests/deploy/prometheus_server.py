@@ -11,13 +11,13 @@ from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
-from urllib.request import urlopen
 
 import yaml
 
 from p2p.api.request_metrics import METRICS_TYPE
 from tests.support.system.ports import free_port
 from tests.support.system.prometheus_programs import require_program
+from tests.support.system.urls import open_url
 from tests.support.system.waiting import DEADLINE_S
 
 JOB = "ringrift"
@@ -59,7 +59,7 @@ class Prometheus:
 
     def get(self, path: str, **query: str) -> Any:
         """The data of an answer; an invalid query raises."""
-        with urlopen(f"{self._url}/api/v1/{path}?{urlencode(query)}", timeout=DEADLINE_S) as answer:
+        with open_url(f"{self._url}/api/v1/{path}?{urlencode(query)}", timeout=DEADLINE_S) as answer:
             return json.load(answer)["data"]
 
     def query(self, expression: str) -> list[Any]:

@@ -3,7 +3,6 @@
 import json
 import shutil
 import signal
-import urllib.request
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -11,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.nodes.process_cluster import JsonResponse, ProcessCluster, is_converged
+from tests.support.system.urls import open_url
 from tests.support.system.waiting import DEADLINE_S
 
 
@@ -31,7 +31,7 @@ def named_at(hosts: Sequence[str]) -> list[str]:
     """The names of the nodes that answer at some addresses, as a person's loop over `alive_hosts` finds them."""
     found = []
     for host in hosts:
-        with urllib.request.urlopen(f"http://{host}/health", timeout=DEADLINE_S) as answer:
+        with open_url(f"http://{host}/health", timeout=DEADLINE_S) as answer:
             found.append(json.loads(answer.read())["node_id"])
     return found
 

@@ -8,7 +8,6 @@ import subprocess
 import sys
 import threading
 import time
-import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -17,6 +16,7 @@ import psutil
 import pytest
 
 from tests.support.system.ports import free_port
+from tests.support.system.urls import open_url
 from tests.support.system.waiting import DEADLINE_S, wait_until
 
 COMMAND = [sys.executable, "-P", "-m", "p2p", "up"]
@@ -118,7 +118,7 @@ def test_two_nodes_come_one_comes_back_and_after_ctrl_c_nobody_is_left(cluster: 
     cluster.until(lambda: cluster.alive() == ["yes", "yes"])
     trust = ssl.create_default_context(cafile=str(cluster.folder / "cluster.pem"))
     for node in cluster.nodes:
-        with urllib.request.urlopen(f"https://{node['address']}/status", timeout=DEADLINE_S, context=trust) as answer:
+        with open_url(f"https://{node['address']}/status", timeout=DEADLINE_S, context=trust) as answer:
             assert json.loads(answer.read())["node_id"] == node["node_id"]
     assert cluster.said[0].startswith(f"dashboard: https://{cluster.nodes[0]['address']}/dashboard")
     token = cluster.folder / "cluster.token"

@@ -5,7 +5,6 @@ import os
 import signal
 import subprocess
 import sys
-import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -14,6 +13,7 @@ import pytest
 
 from tests.support.system.cli_runner import run_cli
 from tests.support.system.ports import free_port
+from tests.support.system.urls import open_url
 from tests.support.system.waiting import DEADLINE_S, wait_until
 
 RINGRIFT = Path(sys.executable).parent / "ringrift"
@@ -51,7 +51,7 @@ class Running:
         self.process = subprocess.Popen(self.command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
     def get(self, path: str) -> str:
-        with urllib.request.urlopen(f"http://127.0.0.1:{self.port}{path}", timeout=DEADLINE_S) as answer:
+        with open_url(f"http://127.0.0.1:{self.port}{path}", timeout=DEADLINE_S) as answer:
             content: bytes = answer.read()
             return content.decode()
 

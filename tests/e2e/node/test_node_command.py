@@ -5,7 +5,6 @@ import signal
 import subprocess
 import sys
 import time
-import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -17,6 +16,7 @@ from p2p.cli.target_node import NodeTarget, call_node
 from ringrift_core.errors import RingriftError
 from tests.support.system.cli_runner import run_cli
 from tests.support.system.ports import free_port
+from tests.support.system.urls import open_url
 from tests.support.system.waiting import DEADLINE_S
 
 NODE = Path(sys.executable).parent / "ringrift-p2p"
@@ -56,7 +56,7 @@ class Running:
         while True:
             assert self.process.poll() is None, self.process.communicate()
             try:
-                with urllib.request.urlopen(f"http://127.0.0.1:{self.port}/health", timeout=DEADLINE_S) as answer:
+                with open_url(f"http://127.0.0.1:{self.port}/health", timeout=DEADLINE_S) as answer:
                     found: dict[str, object] = json.loads(answer.read())
                     return found
             except OSError:
