@@ -17,7 +17,7 @@ WINNING_CHANCE = 0.75  # a search that expects this much has found its own way o
 
 
 def list_race_exits(position: Position, decisions: Iterable[int]) -> list[int]:
-    """List the placements of three rings if the mover is behind in a race, and otherwise nothing.
+    """List the placements of three rings if the mover may lose a race, and otherwise nothing.
 
     Such a stack can still eliminate a ring in this turn, and its other two stay on the board for later captures.
     """
@@ -25,7 +25,7 @@ def list_race_exits(position: Position, decisions: Iterable[int]) -> list[int]:
     if fields[at.SEATS] != 2 or fields[at.RINGS + 1] + fields[at.RINGS + 2] > BOARD_RINGS_MAX:
         return []
     leader_rings = max(fields[at.ELIMINATED + 1], fields[at.ELIMINATED + 2])
-    if leader_rings < RACE_LENGTH_MIN or fields[at.ELIMINATED + fields[at.PLAYER]] == leader_rings:
+    if leader_rings < RACE_LENGTH_MIN or _is_winning_race(position):
         return []
     actions = {decision: position.board.decode(decision) for decision in decisions}
     return [
@@ -33,3 +33,15 @@ def list_race_exits(position: Position, decisions: Iterable[int]) -> list[int]:
         for decision, action in actions.items()
         if action.kind is ActionKind.PLACE and action.number == at.PLACE_MAX
     ]
+
+
+def _is_winning_race(position: Position) -> bool:
+    """Whether the mover finishes first, even if the opponent eliminates a ring in every turn."""
+    fields = position.fields
+    mover = fields[at.PLAYER]
+    opponent = 3 - mover
+    rings_to_win = position.board.rings_to_win(2)
+    rings_needed = rings_to_win - fields[at.ELIMINATED + mover]
+    # Once the hand is empty, each further ring may need a turn to get in line with a marker.
+    extra_turns = max(0, rings_needed - fields[at.HAND + mover])
+    return rings_needed + extra_turns <= rings_to_win - fields[at.ELIMINATED + opponent]

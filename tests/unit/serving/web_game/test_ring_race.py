@@ -20,8 +20,8 @@ RING_TRADE = ["P 2,8 1", "M 2,8>-3,8", "SP", "M -3,8>2,8"]
 ROUND = ["P -6,11 1", "M -6,11>-3,8", "P -3,8 1", "M -3,8>-6,11"]  # each player lands a new ring on the only marker
 
 
-def build_race(plies):
-    game = Game.start("hexagonal_2p", swap=False)
+def build_race(plies, key="hexagonal_2p"):
+    game = Game.start(key, swap=False)
     for ply in plies:
         game.play(ply)
         game.advance()
@@ -45,3 +45,10 @@ def test_the_net_races_along_unless_its_turn_is_checked(checked_replies, rings):
 def test_other_positions_keep_the_choice_of_the_search(plies):
     position = build_race(plies)
     assert list_race_exits(position, position.legal_decisions()) == []
+
+
+def test_a_leader_leaves_the_race_if_its_hand_will_run_out():
+    opening = ["P 8,16 2", "M 8,16>8,14", "P 0,1 1", "M 0,1>0,0"]
+    race_round = ["P 0,17 1", "M 0,17>0,1", "P 0,1 1", "M 0,1>0,17"]
+    position = build_race(opening + race_round * 18, "square19_2p")  # seat 1 is to move, needs 54 rings, and holds 52
+    assert list_race_exits(position, position.legal_decisions())
