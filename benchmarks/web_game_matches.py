@@ -26,7 +26,7 @@ from ringrift_core.serving.schemas import SIMS_MAX
 from ringrift_core.serving.search_scheduler import SearchQuery, SearchResult, SearchScheduler
 from ringrift_core.serving.web_game.difficulty_ladder import LADDER, DifficultyTier
 from ringrift_core.serving.web_game.position_decoding import build_game, reset_last_standing_rounds
-from ringrift_core.serving.web_game.reply_check import list_relevant_placements, select_winning_placements
+from ringrift_core.serving.web_game.reply_check import select_winning_placements
 from ringrift_core.serving.web_game.request_schemas import WebCallerKind
 from ringrift_core.serving.web_game.safe_moves import HangingMoveLookahead, is_overlength_line, list_accepted_moves
 from ringrift_core.serving.web_game.tier_player import TierPlayer
@@ -199,9 +199,9 @@ def is_moving(position: Position) -> bool:
 
 
 def list_winning_decisions(position: Position) -> list[int]:
-    """List the decisions that win within the turn."""
+    """List the decisions that win within the turn. Unlike the computer's check, this tries every placement."""
     if position.board.cell_count > WIN_CELLS_MAX and position.fields[at.PHASE] == at.PLACEMENT:
-        return select_winning_placements(position, list_relevant_placements(position))
+        return select_winning_placements(position, position.legal_decisions())
     is_win = winning_decision_mask(GameBatch.of(build_game(position)), np.array([0]))
     return list(compress(position.legal_decisions(), is_win))
 

@@ -18,7 +18,7 @@ from ringrift_core.players.factory import NamedEvaluator
 from ringrift_core.search.win_finder import WIN_CELLS_MAX
 from ringrift_core.serving.search_scheduler import SearchQuery
 from ringrift_core.serving.web_game.position_decoding import build_game
-from ringrift_core.serving.web_game.reply_check import list_relevant_placements
+from ringrift_core.serving.web_game.reply_check import build_nearby_cells
 from ringrift_core.serving.web_game.tier_player import TOP_SETTINGS
 
 EXPLORER_SIMS = 32
@@ -44,6 +44,7 @@ class TurnPlan(NamedTuple):
 
 
 WALL = "wall in a corner"
+AMBUSH = "ambush with tall stacks"
 # A rule plays the plan with the highest priorities, and breaks ties at random. The first three race to eliminate rings.
 RULES: dict[str, Callable[[TurnPlan], tuple[int, ...]]] = {
     "race from any stack": lambda plan: (
@@ -70,13 +71,15 @@ RULES: dict[str, Callable[[TurnPlan], tuple[int, ...]]] = {
         plan.loses_stack,
         plan.rings == 1,
     ),
+    # With two tall stacks on the board, a chain of captures can build such a wall in one turn.
+    AMBUSH: lambda plan: (plan.rings, not plan.lands_on_marker, not plan.captures),
     "outlast the others": lambda plan: (not plan.lands_on_marker, plan.captures, plan.covers_opponent, -plan.rings),
 }
 
 
 @dataclass(frozen=True, slots=True)
 class RulePlayer:
-    """Follows one of RULES. It skips optional captures, and claims regions only to win. WALL sees every win."""
+    """Follows one of RULES. It skips optional captures, and claims only to win. WALL and AMBUSH see every win."""
 
     identity: str  # the name of the rule
 
@@ -85,7 +88,8 @@ class RulePlayer:
         yield from ()
         position = game.position
         legal = position.legal_decisions()
-        if (self.identity == WALL or not is_moving(position)) and (wins := list_winning_decisions(position)):
+        looks_for_wins = self.identity in {WALL, AMBUSH} or not is_moving(position)
+        if looks_for_wins and (wins := list_winning_decisions(position)):
             return wins[0]
         if not is_moving(position) or position.fields[at.PHASE] == at.CAPTURE:
             return legal[-1]  # skips have the highest ids
@@ -186,14 +190,15 @@ def _sample_placements(position: Position, rng: np.random.Generator) -> list[int
     """Choose the first decisions of a turn that a person looks at on a large board."""
     board = position.board
     corner_sides = {side for sides in _find_corners(board).values() for side in sides}
-    relevant = set(list_relevant_placements(position))
+    is_occupied = position.state[at.CODE : at.CODE + board.cell_count] != at.EMPTY
+    is_nearby = build_nearby_cells(board, at.PLACE_MAX)[is_occupied].any(axis=0)
     always = []
     others = []
     for decision in position.legal_decisions():
         cell = decision // at.PLACE_MAX
         if cell >= board.cell_count or cell in corner_sides or position.fields[at.CODE + cell] != at.EMPTY:
             always.append(decision)
-        elif decision in relevant:
+        elif is_nearby[cell]:
             others.append(decision)
     return [*always, *rng.permutation(others)[:PLACEMENTS_SEEN].tolist()]
 

@@ -21,9 +21,10 @@ from ringrift_core.serving.web_game.request_schemas import WebCallerKind
 from ringrift_core.serving.web_game.safe_moves import explore_claims, list_accepted_moves
 
 SAFE_DECISIONS_MAX = 8  # a search chooses among this many defences
+DECISION_SHARE = 1 / 8  # of the check's effort; the chains of captures after one decision could use all of it
 # The solver's effort on a large board, which limits only chains of captures: after each placement, and after all.
 PLACEMENT_EFFORT_MAX = 256
-TURN_EFFORT = 1 << 14
+TURN_EFFORT = 1 << 15
 THREATS_MAX = 4  # winning placements that are remembered
 
 
@@ -36,6 +37,7 @@ class ReplyCheck:
         self._caller = caller
         self._agent = position.fields[at.AGENT + position.fields[at.PLAYER]]
         self._solves_left = solves_max
+        self._decision_solves_max = DECISION_SHARE * solves_max
         self._is_late = is_late
         self._threats: list[int] = []  # placements that have won, the latest first; most turns leave them in place
         self.is_cut_short = False  # whether it ran out of time
@@ -46,8 +48,12 @@ class ReplyCheck:
 
     def is_safe(self, decision: int, continuation: Sequence[int] = ()) -> bool:
         """Whether a safe end of the turn was found after a decision. The `continuation` is tried first."""
+        reserved_solves = max(0, self._solves_left - self._decision_solves_max)
+        return self._has_safe_ending(decision, continuation, reserved_solves)
+
+    def _has_safe_ending(self, decision: int, continuation: Sequence[int], reserved_solves: float) -> bool:
         self.is_cut_short = self.is_cut_short or self._is_late()
-        if self.is_cut_short or self._solves_left <= 0:
+        if self.is_cut_short or self._solves_left <= reserved_solves:
             return False
         position = self._position
         saved_state = position.state.copy()
@@ -62,7 +68,7 @@ class ReplyCheck:
         else:
             moves = list_accepted_moves(position, self._caller) or legal
             moves.sort(key=lambda move: move not in continuation[:1])
-            is_safe = any(self.is_safe(move, continuation[1:]) for move in moves)
+            is_safe = any(self._has_safe_ending(move, continuation[1:], reserved_solves) for move in moves)
         position.state[:] = saved_state
         return is_safe
 
@@ -88,11 +94,13 @@ class ReplyCheck:
 def list_relevant_placements(position: Position) -> list[int]:
     """List the decisions that start a turn, without the swap and without placements in the open.
 
-    A stack that starts further along an empty ray can do nothing that it could not do from three cells away.
+    A stack in the open can make no move that it could not make from further back on the same line: from the edge, or
+    from beside something on the board. Only its marker differs, and in the open that rarely closes a wall.
     """
     board = position.board
     is_occupied = position.state[at.CODE : at.CODE + board.cell_count] != at.EMPTY
-    is_relevant = _build_nearby_cells(board)[is_occupied].any(axis=0).tolist()
+    is_edge = (board.neighbours >= board.cell_count).any(axis=1)
+    is_relevant = build_nearby_cells(board, 1)[is_occupied | is_edge].any(axis=0).tolist()
     first_special = board.actions.first[ActionKind.SPECIAL]
     return [
         decision
@@ -122,10 +130,10 @@ def _has_turn_ended(position: Position) -> bool:
 
 
 @cache
-def _build_nearby_cells(board: Board) -> npt.NDArray[np.bool_]:
-    """Build a table [cell, other] of the cells that are at most PLACE_MAX steps apart on a ray."""
+def build_nearby_cells(board: Board, steps_max: int) -> npt.NDArray[np.bool_]:
+    """Build a table [cell, other] of the cells that are at most `steps_max` steps apart on a ray."""
     is_near = np.eye(board.cell_count, dtype=np.bool_)
     steps = np.arange(len(board.ray_to)) - np.repeat(board.ray_start[:-1], np.diff(board.ray_start))
-    is_short = steps < at.PLACE_MAX
+    is_short = steps < steps_max
     is_near[board.ray_from[is_short], board.ray_to[is_short]] = True
     return is_near

@@ -9,7 +9,7 @@ import pytest
 from benchmarks.web_game_matches import RunningGame, ServedContestant, run_concurrently
 from benchmarks.web_game_tricks import WALL, RulePlayer
 from ringrift_core.game import Game
-from ringrift_core.game.notation import Position
+from ringrift_core.game.notation import Position, parse_simple_action_id
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.players.factory import load_evaluator
 from ringrift_core.search.win_finder import can_win_this_turn
@@ -26,9 +26,9 @@ THREATS = {
 FULL_EFFORT = 1 << 14
 
 
-def build_threat(key):
+def build_threat(key, plies=None):
     game = Game.start(key, swap=False)
-    for ply in THREATS[key].split("; "):
+    for ply in (plies or THREATS[key]).split("; "):
         game.play(ply)
         game.advance()
     return RunningGame(Position(game.board, game.row), np.random.default_rng(1))
@@ -82,3 +82,21 @@ def test_the_effort_is_limited():
         return check.list_safe(position.legal_decisions())
 
     assert (len(list_defences(10)), len(list_defences(LADDER[9].checked_replies))) == (0, 8)
+
+
+def test_a_reply_that_starts_far_from_all_stacks_is_seen():
+    # After the move, three rings on 17,18 wall themselves into that corner with a chain of captures.
+    position = build_threat("square19_2p", "P 18,5 3; M 18,5>18,9; P 9,2 1").position
+    check = ReplyCheck(position, WebCallerKind.SERVER, LADDER[9].checked_replies, lambda: False)
+    assert not check.is_safe(parse_simple_action_id(position.board, "M 9,2>5,2"))
+
+
+def test_a_decision_with_countless_endings_leaves_effort_for_the_defences():
+    plies = (
+        "P 11,17 3; M 11,17>11,13; P 0,1 1; M 0,1>0,0; P 18,1 3; M 18,1>0,1; P 17,18 1; M 17,18>18,18; "
+        "P 0,1 1; M 0,1>17,18; P 18,17 1; M 18,17>18,1"
+    )
+    position = build_threat("square19_2p", plies).position
+    check = ReplyCheck(position, WebCallerKind.SERVER, LADDER[9].checked_replies, lambda: False)
+    assert not check.is_safe(parse_simple_action_id(position.board, "P 1,0 3"))
+    assert check.list_safe([parse_simple_action_id(position.board, "P 18,18 1")])
