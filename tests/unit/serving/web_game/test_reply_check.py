@@ -89,6 +89,7 @@ def test_a_reply_that_starts_far_from_all_stacks_is_seen():
     position = build_threat("square19_2p", "P 18,5 3; M 18,5>18,9; P 9,2 1").position
     check = ReplyCheck(position, WebCallerKind.SERVER, LADDER[9].checked_replies, lambda: False)
     assert not check.is_safe(parse_simple_action_id(position.board, "M 9,2>5,2"))
+    assert any(map(check.is_safe, position.legal_decisions()))  # the check does not just reject everything
 
 
 def test_a_decision_with_countless_endings_leaves_effort_for_the_defences():
