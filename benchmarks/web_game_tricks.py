@@ -79,7 +79,10 @@ RULES: dict[str, Callable[[TurnPlan], tuple[int, ...]]] = {
 
 @dataclass(frozen=True, slots=True)
 class RulePlayer:
-    """Follows one of RULES. It skips optional captures, and claims only to win. WALL and AMBUSH see every win."""
+    """Follows one of RULES. It skips optional captures, and claims regions only to win.
+
+    WALL and AMBUSH also take any win within the turn that the solver finds. It can miss long chains of captures.
+    """
 
     identity: str  # the name of the rule
 

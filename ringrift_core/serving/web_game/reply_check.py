@@ -52,6 +52,7 @@ class ReplyCheck:
         return self._has_safe_ending(decision, continuation, reserved_solves)
 
     def _has_safe_ending(self, decision: int, continuation: Sequence[int], reserved_solves: float) -> bool:
+        """Search depth first, and give up when only `reserved_solves` are left, which later decisions need."""
         self.is_cut_short = self.is_cut_short or self._is_late()
         if self.is_cut_short or self._solves_left <= reserved_solves:
             return False
@@ -100,7 +101,7 @@ def list_relevant_placements(position: Position) -> list[int]:
     board = position.board
     is_occupied = position.state[at.CODE : at.CODE + board.cell_count] != at.EMPTY
     is_edge = (board.neighbours >= board.cell_count).any(axis=1)
-    is_relevant = build_nearby_cells(board, 1)[is_occupied | is_edge].any(axis=0).tolist()
+    is_relevant = build_nearby_cells(board, steps_max=1)[is_occupied | is_edge].any(axis=0).tolist()
     first_special = board.actions.first[ActionKind.SPECIAL]
     return [
         decision
