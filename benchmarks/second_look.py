@@ -1,6 +1,6 @@
 """`python -m benchmarks.second_look GAME`: measures the cost and the reliability of auditing who played a game.
 
-The expert plays in each precision; those of GPUs are emulated. In a gauntlet its opponent is a slightly changed copy,
+The expert plays in each precision; those of GPUs are emulated. In a gauntlet its opponents are a slightly changed copy,
 and their decisions are made again by the same nets, and once by each other (a liar that is hard to find out).
 With --selfplay, the games of honest and faulty machines are audited, with one net and with changes in mid-game.
 """
@@ -21,6 +21,7 @@ import numpy as np
 import torch
 
 from benchmarks.audited_players import PRECISIONS, CheatingPlayer, evaluator_in, perturbed
+from managers.deciders.learning.recipe import TRAINED
 from ringrift_core.audit import repeated_searches
 from ringrift_core.audit.cheat_detection import AuditCounts, CheatingTest
 from ringrift_core.audit.match_moves import recompute_decisions
@@ -32,7 +33,7 @@ from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.jobs.verification import make_decision_checker
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net import Net
-from ringrift_core.players.names import NET_SIMS, expert_net_path
+from ringrift_core.players.names import expert_net_path
 from ringrift_core.players.search_player import SearchPlayer
 from ringrift_core.search.evaluator import Evaluator
 from ringrift_core.search.settings import NEWEST_SEARCH, default_settings
@@ -47,15 +48,15 @@ LARGE_CHANGE = 0.3
 SAMPLES_PER_NET = 2  # samples of a game between changes of net; a game on a small board then has about eight nets
 
 
-def measure_gauntlets(net: Net, precisions: Sequence[str], games: int, search: int) -> None:
+def measure_gauntlets(net: Net, precisions: Sequence[str], games: int, sims: int, search: int) -> None:
     """Print the costs and the shares of odd decisions."""
-    nets = (net, perturbed(net, CHANGE))
+    nets = [net] + [perturbed(net, CHANGE)] * (net.key.players - 1)
     book = OpeningBook.of(net.key, BOOK_BY_SEARCH[search])
     rng = np.random.default_rng(1)
-    examiners = [make_decision_checker(each, NET_SIMS, search) for each in nets]
+    examiners = [make_decision_checker(each, sims, search) for each in nets]
     for name in precisions:
         players = [
-            SearchPlayer("net", evaluator_in(name, each), NET_SIMS, np.random.default_rng(1), default_settings(search))
+            SearchPlayer("net", evaluator_in(name, each), sims, np.random.default_rng(1), default_settings(search))
             for each in nets
         ]
         began = process_time()
@@ -63,7 +64,7 @@ def measure_gauntlets(net: Net, precisions: Sequence[str], games: int, search: i
         print(f"{len(played)} games in {name}: {process_time() - began:.1f} s")
         for who in ("the same nets", "each other") if name == "int8" else ("the same nets",):
             began = process_time()
-            by = examiners if who == "the same nets" else examiners[::-1]
+            by = examiners if who == "the same nets" else [examiners[-1]] + [examiners[0]] * (net.key.players - 1)
             result = recompute_decisions(book, played, dict(enumerate(by)), rng)
             print(
                 f"  by {who}: {result.mismatches} of {result.decisions} decisions are odd; "
@@ -140,6 +141,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("game", type=ConfigKey.parse)
     parser.add_argument("--selfplay", type=int, metavar="SIMS")
+    parser.add_argument("--sims", type=int, default=TRAINED.test_sims, help="simulations, in gauntlets")
     parser.add_argument("--search", type=int, default=NEWEST_SEARCH, help="version, in gauntlets")
     parser.add_argument("--games", type=int, default=32)
     parser.add_argument("--precisions", nargs="*", choices=PRECISIONS, default=PRECISIONS)
@@ -148,7 +150,7 @@ def main() -> None:
     torch.set_num_threads(1)
     net = load_checkpoint(expert_net_path(args.game), args.game).net
     if args.selfplay is None:
-        measure_gauntlets(net, args.precisions, args.games, args.search)
+        measure_gauntlets(net, args.precisions, args.games, args.sims, args.search)
         return
     with TemporaryDirectory() as out:
         spec = SelfplaySpec(
