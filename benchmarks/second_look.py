@@ -1,6 +1,6 @@
 """`python -m benchmarks.second_look GAME`: measures the cost and the reliability of auditing who played a game.
 
-The expert plays in each precision; those of GPUs are emulated. In a gauntlet its opponents are a slightly changed copy,
+The expert plays in each precision; those of GPUs are emulated. In a gauntlet its opponents are slightly changed copies,
 and their decisions are made again by the same nets, and once by each other (a liar that is hard to find out).
 With --selfplay, the games of honest and faulty machines are audited, with one net and with changes in mid-game.
 """
@@ -50,10 +50,12 @@ SAMPLES_PER_NET = 2  # samples of a game between changes of net; a game on a sma
 
 def measure_gauntlets(net: Net, precisions: Sequence[str], games: int, sims: int, search: int) -> None:
     """Print the costs and the shares of odd decisions."""
-    nets = [net] + [perturbed(net, CHANGE)] * (net.key.players - 1)
+    opponent_count = net.key.players - 1
+    nets = [net] + [perturbed(net, CHANGE)] * opponent_count
     book = OpeningBook.of(net.key, BOOK_BY_SEARCH[search])
     rng = np.random.default_rng(1)
     examiners = [make_decision_checker(each, sims, search) for each in nets]
+    swapped_examiners = [examiners[1]] + [examiners[0]] * opponent_count
     for name in precisions:
         players = [
             SearchPlayer("net", evaluator_in(name, each), sims, np.random.default_rng(1), default_settings(search))
@@ -64,7 +66,7 @@ def measure_gauntlets(net: Net, precisions: Sequence[str], games: int, sims: int
         print(f"{len(played)} games in {name}: {process_time() - began:.1f} s")
         for who in ("the same nets", "each other") if name == "int8" else ("the same nets",):
             began = process_time()
-            by = examiners if who == "the same nets" else [examiners[-1]] + [examiners[0]] * (net.key.players - 1)
+            by = examiners if who == "the same nets" else swapped_examiners
             result = recompute_decisions(book, played, dict(enumerate(by)), rng)
             print(
                 f"  by {who}: {result.mismatches} of {result.decisions} decisions are odd; "
