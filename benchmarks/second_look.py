@@ -55,7 +55,7 @@ def measure_gauntlets(net: Net, precisions: Sequence[str], games: int, sims: int
     book = OpeningBook.of(net.key, BOOK_BY_SEARCH[search])
     rng = np.random.default_rng(1)
     examiners = [make_decision_checker(each, sims, search) for each in nets]
-    swapped_examiners = [examiners[1]] + [examiners[0]] * opponent_count
+    swapped_examiners = [examiners[-1]] + [examiners[0]] * opponent_count
     for name in precisions:
         players = [
             SearchPlayer("net", evaluator_in(name, each), sims, np.random.default_rng(1), default_settings(search))
