@@ -30,6 +30,7 @@ from ringrift_core.jobs.runtime.gpu_priority import GpuPriorityLease, pause_othe
 from ringrift_core.jobs.runtime.lifecycle import EmitReport
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.nn.autotune.speed_measurement import TunedSettings
+from ringrift_core.nn.backends import cuda_devices
 from ringrift_core.nn.formats.checkpoint import Checkpoint, load_checkpoint, round_to_bfloat16, save_checkpoint
 from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.nn.net import Net
@@ -192,7 +193,7 @@ class TrainingSession:
     def open_batches(self) -> Iterator[Iterator[Batch]]:
         """Provide this rank's batches from the stream's cursor on. Other jobs yield the GPU while they are taken."""
         loaders = choose_loader_count(self._device, self._cores)
-        lease = GpuPriorityLease()
+        lease = GpuPriorityLease(read_busy_percent=lambda: cuda_devices.gpu_busy_percent(self._device))
         with open_batch_feed(self._stream, self._builder, self._rank, self.trainer.step_number, loaders) as batches:
             # Selfplay's share of the GPU is adjusted by the step time. With several ranks, other GPUs affect that time
             # too, so selfplay pauses completely.

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from tests.fake_gpu.cost_model import CONTEXT_BYTES
 
 SLICE_S = 2e-3
+SAMPLE_S = 1 / 6  # the shortest period over which NVML measures utilisation
 QUEUE_DEPTH = 4  # passes that a process may launch ahead of the GPU: about 1,024 kernels
 
 
@@ -120,3 +121,19 @@ class Device:
                 process.queue.popleft()
                 process.finished += 1
                 return
+
+
+class LoadMeter:
+    """The load of a device as NVML reports it to one reader."""
+
+    def __init__(self, device: Device) -> None:
+        self._device = device
+        self._samples = deque([(-SAMPLE_S, 0.0)])
+
+    def read_percent(self) -> int:
+        """The load since the latest reading that is at least SAMPLE_S old."""
+        now, busy_s, samples = self._device.now, self._device.busy_s, self._samples
+        samples.append((now, busy_s))
+        while now - samples[1][0] >= SAMPLE_S:
+            samples.popleft()
+        return min(100, round(100 * (busy_s - samples[0][1]) / (now - samples[0][0])))

@@ -113,6 +113,9 @@ class FakeCuda:
         uuid = driver.uuid.removeprefix("GPU-")
         return SimpleNamespace(name=driver.name, uuid=uuid, major=major, minor=minor, total_memory=total)
 
+    def utilization(self, device=None):
+        return self._drivers[self._index(device)].call("load")
+
     def synchronize(self, device=None):
         self.context(device).driver.wait()
 

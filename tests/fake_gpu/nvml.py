@@ -2,16 +2,14 @@
 
 # ruff: noqa: N802 - the library's names
 
-from collections import deque
 from types import SimpleNamespace
 
 import pynvml
 
 from tests.fake_gpu.cost_model import CARDS
+from tests.fake_gpu.device import LoadMeter
 from tests.fake_gpu.simulated_gpu import SimulatedGpu
 from tests.unit.managers.fake_nvml import FakeGpu, FakeNvml
-
-SAMPLE_S = 1 / 6  # the shortest period over which NVML measures utilisation
 
 
 class SimulatedNvml(FakeNvml):
@@ -20,7 +18,7 @@ class SimulatedNvml(FakeNvml):
     def __init__(self, *gpus: SimulatedGpu) -> None:
         super().__init__(*(FakeGpu(name=gpu.name, uuid=gpu.uuid) for gpu in gpus))
         self._devices = {gpu.uuid: gpu.device for gpu in gpus}
-        self._samples = {gpu.uuid: deque([(-SAMPLE_S, 0.0)]) for gpu in gpus}
+        self._loads = {gpu.uuid: LoadMeter(gpu.device) for gpu in gpus}
 
     def nvmlDeviceGetMemoryInfo(self, handle: FakeGpu) -> SimpleNamespace:
         device = self._devices[handle.uuid]
@@ -28,12 +26,7 @@ class SimulatedNvml(FakeNvml):
         return super().nvmlDeviceGetMemoryInfo(handle)
 
     def nvmlDeviceGetUtilizationRates(self, handle: FakeGpu) -> SimpleNamespace:
-        device, samples = self._devices[handle.uuid], self._samples[handle.uuid]
-        now, busy_s = device.now, device.busy_s
-        samples.append((now, busy_s))
-        while now - samples[1][0] >= SAMPLE_S:
-            samples.popleft()
-        handle.busy = min(100, round(100 * (busy_s - samples[0][1]) / (now - samples[0][0])))
+        handle.busy = self._loads[handle.uuid].read_percent()
         return super().nvmlDeviceGetUtilizationRates(handle)
 
     def nvmlDeviceGetComputeRunningProcesses(self, handle: FakeGpu) -> list[SimpleNamespace]:

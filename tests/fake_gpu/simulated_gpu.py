@@ -18,7 +18,7 @@ from threading import Event, Thread
 from typing import Any, Self
 
 from tests.fake_gpu.cost_model import CARDS
-from tests.fake_gpu.device import Device, Pass, Process
+from tests.fake_gpu.device import Device, LoadMeter, Pass, Process
 
 UUID = "GPU-cccccccc-0000-0000-0000-000000000000"
 TICK_MS = 2
@@ -63,6 +63,7 @@ class SimulatedGpu:
         """
         self.folder, self.name, self.uuid = folder, name, uuid
         self.device = Device(CARDS[name].memory_bytes, exclusive=exclusive)
+        self._load = LoadMeter(self.device)
         self.processes: dict[int, Process] = {}  # by id, ended ones too
         self._real_time = real_time
         self._host_cpu = host_cpu or real_time
@@ -168,6 +169,8 @@ class SimulatedGpu:
             case ("new_run",):
                 process.steps.clear()
                 return True
+            case ("load",):
+                return self._load.read_percent()
             case _:
                 memory = self.device.free_bytes, self.device.memory_bytes
                 return {"name": self.name, "clock": now, "memory": memory}[request]

@@ -11,6 +11,7 @@ from ringrift_core.errors import RulesError
 from ringrift_core.game import geometry
 from ringrift_core.game.board_types import SHAPES
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.jobs.runtime.selfplay_quota import is_gpu_busy
 from ringrift_core.nn.architecture_presets import NetArch
 from ringrift_core.nn.net_cost import WEIGHT_BYTES, count_parameters
 
@@ -170,8 +171,8 @@ class GpuLedger:
     def record_probe(self, gpu: Gpu, now: float) -> None:
         """Record the latest probe."""
         self.gpu = gpu
-        # Selfplay pauses during training, so the probe would underestimate its load.
-        if self.is_training or (gpu.busy_percent or 0.0) >= FULL_PERCENT:
+        # Selfplay pauses while a run's GPU is busy, so the probe would then underestimate its load.
+        if (self.is_training and is_gpu_busy(gpu.busy_percent)) or (gpu.busy_percent or 0.0) >= FULL_PERCENT:
             self.full_at = now
 
     def reserve_training_memory(self, wanted_bytes: int) -> None:

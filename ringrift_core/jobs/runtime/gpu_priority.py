@@ -40,16 +40,16 @@ logger = logging.getLogger(__name__)
 class GpuPriorityLease:
     """A lease on this process's GPU. Runs that share the GPU renew the same lease; a background job only reads it."""
 
-    def __init__(self, purpose: str = TRAINING) -> None:
+    def __init__(self, purpose: str = TRAINING, read_busy_percent: Callable[[], float | None] = lambda: None) -> None:
         self._path = gpu_lease_path(purpose)
         self._is_read_only = purpose == TRAINING and is_background_training()
         self._stepped_at: float | None = None
         self._renew_at = 0.0
-        self._quota = SelfplayProcessQuota()
+        self._quota = SelfplayProcessQuota(read_busy_percent)
 
     def is_held(self) -> bool:
-        """Whether any process holds the lease."""
-        return self.should_pause_slot(PROCESSES_MAX)
+        """Whether any process holds the lease, and has no room for all other processes."""
+        return self.should_pause_slot(PROCESSES_MAX - 1)
 
     def should_pause_slot(self, slot: int) -> bool:
         """Whether the selfplay process in a slot must pause."""
@@ -175,9 +175,9 @@ def _try_lock(path: Path) -> IO[bytes] | None:
 class GpuYieldThrottle:
     """Wraps the `stopped` callback of a job that plays matches, or trains in the background.
 
-    During a training run, all such jobs together compute for a fifth of the time. They take turns under a lock: each
-    holds it for one unit of work and the pause that follows. A job also pauses after a unit of work during which a
-    training run has begun.
+    While a training run has no room for them, all such jobs together compute for a fifth of the time. They take turns
+    under a lock: each holds it for one unit of work and the pause that follows. A job also pauses after a unit of work
+    during which a training run has begun.
     """
 
     def __init__(self, stopped: Callable[[], bool]) -> None:

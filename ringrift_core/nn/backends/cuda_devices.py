@@ -4,6 +4,7 @@ Only this module and gpu_net.py use torch.cuda for evaluation, and callers look 
 on a machine without a GPU can therefore replace them, together with `gpu_net.GpuNet`.
 """
 
+import pynvml
 import torch
 
 
@@ -24,6 +25,14 @@ def gpu_uuid(device: torch.device) -> str:
     of a GPU may have the UUID of the whole GPU.
     """
     return f"GPU-{torch.get_device_module(device).get_device_properties(device).uuid}"
+
+
+def gpu_busy_percent(device: torch.device) -> float | None:
+    """The load of a GPU from all processes, in about the last second. None for a CPU or a slice, which report none."""
+    try:
+        return torch.cuda.utilization(device) if device.type == "cuda" else None
+    except RuntimeError, pynvml.NVMLError:
+        return None
 
 
 def set_current_gpu(device: torch.device) -> None:

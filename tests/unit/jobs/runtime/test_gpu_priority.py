@@ -132,17 +132,49 @@ def test_only_the_processes_within_the_quota_continue(clock):
     assert [bool(next(player)) for player in players] == [True, True, False]
 
 
+class LaggingLoad:
+    """The load as a driver reports it: that of the last whole period. Without a period, it reports none."""
+
+    def __init__(self, period_s):
+        self.period_s, self.busy_s, self.total_s = period_s, 0.0, 0.0
+        self.percent = None if period_s is None else 100
+
+    def add(self, seconds, busy_s):
+        self.busy_s += busy_s
+        self.total_s += seconds
+        if self.period_s is not None and self.total_s >= self.period_s:
+            self.percent, self.busy_s, self.total_s = 100 * self.busy_s / self.total_s, 0.0, 0.0
+
+
+@pytest.mark.parametrize("period_s", [None, 1 / 6, 1])
 @pytest.mark.parametrize("gpu_ms", [1, 3, 9, 500])
-def test_the_quota_keeps_a_run_fast_and_its_gpu_busy(gpu_ms):
+def test_the_quota_keeps_a_run_fast_and_its_gpu_busy(gpu_ms, period_s):
     """A step takes its core 8 ms, and each of 12 selfplay processes always has work for the GPU."""
-    quota, noise, now, idle_s, steps = SelfplayProcessQuota(), Random(1), 0.0, 0.0, 4000
+    meter, noise, now, idle_s, steps = LaggingLoad(period_s), Random(1), 0.0, 0.0, 4000
+    quota = SelfplayProcessQuota(lambda: meter.percent)
     for _ in range(steps):
         quota.record_training_step(now)
         step_s = max(noise.uniform(6, 10), gpu_ms * (1 + min(12, quota.processes))) / 1000
+        step_idle_s = 0 if quota.processes else step_s - gpu_ms / 1000
+        meter.add(step_s, step_s - step_idle_s)
         now += step_s
-        idle_s += 0 if quota.processes else step_s - gpu_ms / 1000
+        idle_s += step_idle_s
     assert steps * max(8, gpu_ms) / 1000 / now >= 0.85
     assert idle_s / now <= 0.1
+
+
+@pytest.mark.parametrize(("busy_percent", "is_paused"), [(45, False), (100, True), (None, True)])
+def test_a_run_whose_core_varies_in_speed_pauses_others_only_on_a_busy_gpu(clock, busy_percent, is_paused):
+    """On a shared host, a step takes between 13 and 21 ms for seconds on end, whatever the GPU does."""
+    noise, pauses = Random(1), []
+    lease = GpuPriorityLease(read_busy_percent=lambda: busy_percent)
+    for step in lease.renew_per_batch(range(3000), shared=True):
+        if step % 100 == 0:
+            step_s = noise.uniform(0.013, 0.021)
+        clock.sleep(step_s)
+        if step > 300 and step % 30 == 0:
+            pauses.append((lease.should_pause_slot(15), lease.is_held()))
+    assert [any(kind) for kind in zip(*pauses, strict=True)] == [is_paused, is_paused]
 
 
 def test_the_lease_of_a_fast_run_lapses_soon_also_after_a_long_break(clock):

@@ -71,6 +71,13 @@ def test_the_load_of_starting_selfplay_is_extrapolated(settled, starting, busy_p
     assert ledger.needs_more_selfplay(NOW) is is_needed
 
 
+@pytest.mark.parametrize(("busy_percent", "is_needed"), [(45, True), (85, False), (None, False)])
+def test_selfplay_starts_beside_a_run_that_leaves_its_gpu_idle(busy_percent, is_needed):
+    ledger = build_ledger("training " + "selfplay " * 3)
+    ledger.record_probe(replace(ledger.gpu, busy_percent=busy_percent), NOW)
+    assert ledger.needs_more_selfplay(NOW) is is_needed
+
+
 def test_a_short_dip_in_the_load_of_a_full_gpu_starts_no_selfplay():
     ledger = build_ledger("selfplay " * 3)
     ledger.record_probe(replace(ledger.gpu, busy_percent=100), NOW)

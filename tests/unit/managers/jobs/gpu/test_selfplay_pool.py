@@ -157,7 +157,7 @@ def test_selfplay_leaves_an_exclusive_gpu_for_a_run_and_returns_with_a_new_seed(
 def test_the_load_of_paused_selfplay_starts_no_processes_after_a_run(simulate):
     async def scenario(machine):
         await machine.play()
-        machine.process_percent = 10
+        machine.process_percent = 21  # a run pauses selfplay only on a busy GPU
         await machine.train()
         machine.processes("training")[0].end()
         await machine.wait(4)
