@@ -48,7 +48,7 @@ class GpuPriorityLease:
         self._quota = SelfplayProcessQuota(read_busy_percent)
 
     def is_held(self) -> bool:
-        """Whether any process holds the lease, and has no room for all other processes."""
+        """Whether a process holds the lease. A run whose quota admits all selfplay does not count."""
         return self.should_pause_slot(PROCESSES_MAX - 1)
 
     def should_pause_slot(self, slot: int) -> bool:

@@ -4,8 +4,13 @@ Only this module and gpu_net.py use torch.cuda for evaluation, and callers look 
 on a machine without a GPU can therefore replace them, together with `gpu_net.GpuNet`.
 """
 
+import logging
+from functools import cache
+
 import pynvml
 import torch
+
+logger = logging.getLogger(__name__)
 
 
 def gpu_count() -> int:
@@ -31,8 +36,14 @@ def gpu_busy_percent(device: torch.device) -> float | None:
     """The load of a GPU from all processes, in about the last second. None for a CPU or a slice, which report none."""
     try:
         return torch.cuda.utilization(device) if device.type == "cuda" else None
-    except RuntimeError, pynvml.NVMLError:
+    except (RuntimeError, pynvml.NVMLError) as error:
+        _warn_once(f"cannot read the GPU's load, so other jobs may pause for training without need: {error}")
         return None
+
+
+@cache
+def _warn_once(message: str) -> None:
+    logger.warning("%s", message)
 
 
 def set_current_gpu(device: torch.device) -> None:
