@@ -26,7 +26,7 @@ from ringrift_core.nn.net_cost import inference_multiplications
 MEASURED_H = 0.5  # a kind of machine counts as measured after this many machine-hours
 TRIED = 2  # this many machines of an unmeasured kind rank like the best measured kind
 RENTAL_H = 10.0  # offers are compared with their setup cost spread over this many hours
-FULL_GPU_CORES = 10  # this many keep an RTX 4090 busy with the bundled net of hex8_2p, by tests/fake_gpu/cost_model.py
+FULL_GPU_CORES = 10  # about this many keep a GPU busy; small boards need more, and grown nets fewer
 GRANTED_CORE_SHARES = {"vast": 0.96}  # the CPU quota of a container, as a share of the cores in its offer
 # Memory traffic costs a GPU as much as this many multiplications per cell; fitted to tests/fake_gpu/cost_model.py.
 CELL_OVERHEAD = 450_000

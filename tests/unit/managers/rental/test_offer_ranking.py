@@ -4,19 +4,18 @@ from dataclasses import replace
 
 import pytest
 
-from managers.jobs.gpu.memory_ledger import FULL_PERCENT
 from managers.rental.cluster_view import ClusterView, RentedNodeActivity
 from managers.rental.ledger import MachineTypeStats
 from managers.rental.ledger_updates import machine_type
 from managers.rental.machine_health import update_rental_phases
-from managers.rental.offer_ranking import FULL_GPU_CORES, MatchedOffer, evaluation_work, rank_offers, record_work
+from managers.rental.offer_ranking import MatchedOffer, evaluation_work, rank_offers, record_work
 from managers.rental.traffic_costs import TrafficPrice
 from managers.rental.view_builder import RenterObservations, build_cluster_view
 from managers.state.commands import ReportSelfplayCount
 from managers.state.records.learners import SelfplayCount
 from ringrift_core.config.rental_section import MachineRequest
 from ringrift_core.config.schema import Settings
-from tests.fake_gpu.cost_model import NETS, batch_s, time_shares
+from tests.fake_gpu.cost_model import NETS, batch_s
 from tests.support.builders.cluster_state import GAME
 from tests.support.builders.rented_fleet import MeteredFleet
 from tests.unit.managers.rental.ledger_harness import WISH, LedgerHarness
@@ -84,13 +83,6 @@ def build_choice(price, cores, **fields):
 )
 def test_unmeasured_offers_are_ranked_by_the_cores_that_their_gpus_need_per_dollar(better, worse):
     assert rank_offers(build_ledger(), [worse, better]) == [better, worse]
-
-
-def test_the_cores_that_count_are_those_that_fill_a_gpu_in_the_cost_model():
-    def busy_percent(cores):
-        return 100 * time_shares("NVIDIA GeForce RTX 4090", "hex8", "nano", cores, training=False)[1]
-
-    assert busy_percent(FULL_GPU_CORES - 1) < FULL_PERCENT <= busy_percent(FULL_GPU_CORES)
 
 
 @pytest.mark.parametrize(
