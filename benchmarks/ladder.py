@@ -29,12 +29,11 @@ from ringrift_core.evaluation.ratings.joint_fit import ANCHOR_ELO
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.players.factory import load_agent
 from ringrift_core.players.ladder import LADDER_SEARCH, RATED_PLAYERS, REFERENCE, TABLE_FILE
-from ringrift_core.players.names import EXPERT_V3, NET_SIMS, NOISY_EXPERTS
+from ringrift_core.players.names import EXPERT_V2, NET_SIMS, NOISY_EXPERTS, VERSIONED_EXPERTS, expert_net_path
 
 RESULTS_FILE = Path(__file__).parent / "results" / "ladder.jsonl"
 SMALL_BOARDS = ("square8", "hex8")
 NO_NET = "random:64"
-LATER_EXPERT = f"{EXPERT_V3}:{NET_SIMS}"
 # The first player meets copies of the second, as a rated net meets a rung.
 EXPERT_PAIRS = ((REFERENCE, "expert-v2:16"), (REFERENCE, "expert-v2:4"), ("expert-v2:16", "expert-v2:4"))
 LEVEL_PAIRS = (("expert-v2:4", "level:advanced"), ("level:advanced", "level:intermediate"))
@@ -73,6 +72,13 @@ def lower_rungs(key: ConfigKey) -> list[str]:
     return list(NOISY_EXPERTS)[: 3 if key.players == 2 else 2]
 
 
+def list_expert_rungs(key: ConfigKey) -> list[str]:
+    """The reference, and each later expert that brings the game another net, the oldest first."""
+    steps = pairwise(VERSIONED_EXPERTS[VERSIONED_EXPERTS.index(EXPERT_V2) :])
+    later_names = (new for old, new in steps if expert_net_path(key, old) != expert_net_path(key, new))
+    return [REFERENCE, *(f"{name}:{NET_SIMS}" for name in later_names)]
+
+
 def plan_matches(key: ConfigKey) -> Iterator[tuple[str, str, int]]:
     """The matches of a game: player, opponent and number of games."""
     pairs = [*EXPERT_PAIRS, *LEVEL_PAIRS]
@@ -84,7 +90,8 @@ def plan_matches(key: ConfigKey) -> Iterator[tuple[str, str, int]]:
         pairs.append(("expert-v2:16", NO_NET))
         games = 64 if key.players == 2 else 36
     yield from ((player, opponent, games) for player, opponent in pairs)
-    yield LATER_EXPERT, REFERENCE, 400 if key.board_type in SMALL_BOARDS else 100
+    expert_games = 400 if key.board_type in SMALL_BOARDS else 100
+    yield from ((new, old, expert_games) for old, new in pairwise(list_expert_rungs(key)))
     # With more players a game says less, and these games are cheap.
     cheap_games = games if key.players == 2 else max(games, 144)
     yield from ((player, opponent, cheap_games) for player, opponent in PAIRS_WITHOUT_SEARCH)
@@ -142,7 +149,7 @@ def fit_distances(results: Sequence[PairResult], players: int) -> dict[str, tupl
 
 def format_lines(key: ConfigKey, distances: dict[str, tuple[float, float]], reference_elo: float) -> dict[str, str]:
     """The table's line for each player, the weakest first."""
-    rungs = {LATER_EXPERT, "expert-v2:256", REFERENCE, "expert-v2:16", *lower_rungs(key), NO_NET}
+    rungs = {*list_expert_rungs(key), "expert-v2:256", "expert-v2:16", *lower_rungs(key), NO_NET}
     return {
         name: f"{key},{name},{reference_elo + distance:.0f},{margin:.0f},{'yes' if name in rungs else 'no'}\n"
         for name, (distance, margin) in sorted(distances.items(), key=lambda item: item[1])

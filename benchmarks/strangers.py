@@ -1,6 +1,6 @@
 """Measures bundled nets against the strangers, and judges one net against another with the real rating job.
 
-    python -m benchmarks.strangers table expert-v3 [GAME ...]
+    python -m benchmarks.strangers table expert-v4 [GAME ...]
     python -m benchmarks.strangers judge square8_3p expert-v3 expert-v2 [--sims 256]
 
 `table` appends the lines that ringrift_core/players/strangers.csv lacks, so it resumes. In `judge`, the new net may be
@@ -24,7 +24,7 @@ from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.jobs.rating import BOOK, GrowingMatch, run_rating
 from ringrift_core.jobs.spec import BaselineSpec, RatingSpec
 from ringrift_core.players.factory import load_agent
-from ringrift_core.players.ladder import LADDER_SEARCH
+from ringrift_core.players.ladder import LADDER_SEARCH, list_rated_experts
 from ringrift_core.players.names import NET_SIMS, expert_net_path, net_file_path
 from ringrift_core.players.strangers import HANDICAP, TABLE_FILE, find_bundled_strength, list_strangers
 
@@ -90,7 +90,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     commands = parser.add_subparsers(dest="command", required=True)
     table = commands.add_parser("table")
-    table.add_argument("net", help="a versioned expert")
+    table.add_argument("net", help="a versioned expert that is on the ladder")
     table.add_argument("keys", nargs="*", metavar="GAME", type=ConfigKey.parse, default=CONFIG_KEYS)
     verdict = commands.add_parser("judge")
     verdict.add_argument("key", metavar="GAME", type=ConfigKey.parse)
@@ -102,7 +102,7 @@ def main() -> None:
 
     if options.command == "table":
         for key in options.keys:
-            extend_table(options.net, key)
+            extend_table(list_rated_experts(str(key), options.net)[-1], key)
     else:
         print(json.dumps(judge(options.key, options.new, options.old, options.sims, options.seed), ensure_ascii=False))
 

@@ -45,7 +45,7 @@ export interface MoveForm extends PositionForm {
   /** The default is `champion`. */
   level?: Level;
   /** Instead of a level. */
-  player?: 'champion' | 'expert' | 'expert-v1' | 'expert-v2' | 'expert-v3' | 'heuristic';
+  player?: 'champion' | 'expert' | 'expert-v1' | 'expert-v2' | 'expert-v3' | 'expert-v4' | 'heuristic';
   /** Simulations, and milliseconds; the search ends with whichever comes first. */
   sims?: number;
   ms?: number;

@@ -32,6 +32,7 @@ from managers.state.records.tasks import GauntletTask, is_dry_run_gauntlet
 from managers.state.reducers.apply_command import derive_seed
 from ringrift_core.errors import InvalidArgumentError, RingriftError
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.names import NEWEST_EXPERT
 from ringrift_core.registry import PromotionPolicy
 from ringrift_core.registry.checkpoint_import import AdmittedNet
 
@@ -94,10 +95,10 @@ class ManualPromotion:
         key = ConfigKey(board_type, num_players)
         return await self.submit_and_wait(PromotionRequest.from_key(key, model_path, force=True, reason=reason))
 
-    async def promote_bundled_net(self, learner: Learner, net: AdmittedNet) -> None:
+    async def promote_bundled_net(self, learner: Learner, net: AdmittedNet, name: str = NEWEST_EXPERT) -> None:
         """Make a registered bundled net champion. The state refuses that if the learner's champion has changed."""
         await self._add_net(learner.game, net)
-        await self._proposer.propose(build_bundled_promotion(learner, net.sha256))
+        await self._proposer.propose(build_bundled_promotion(learner, net.sha256, name))
 
     async def submit_and_wait(self, request: PromotionRequest) -> PromotionResult:
         """Submit a request and wait for its result. Raises RingriftError if there is none."""

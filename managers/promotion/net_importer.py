@@ -110,9 +110,9 @@ class NetImporter:
         await self._fetch_missing(model_path, key)
         return await self._run_in_thread_locked(self._register_file, model_path, key)
 
-    async def register_bundled(self, key: ConfigKey) -> AdmittedNet:
+    async def register_bundled(self, key: ConfigKey, name: str = EXPERT) -> AdmittedNet:
         """Register a game's bundled net, which needs no child process. Raises StorageError if that fails."""
-        return await self._run_in_thread_locked(self._register_bundled_file, key)
+        return await self._run_in_thread_locked(self._register_bundled_file, key, name)
 
     async def register_upload(self, path: Path, key: ConfigKey | None) -> AdmittedNet:
         """Register an uploaded file, of any game if `key` is None. Raises StorageError if it is not a usable net."""
@@ -199,8 +199,8 @@ class NetImporter:
             return net
         return self._read_in_subprocess(path, key)
 
-    def _register_bundled_file(self, key: ConfigKey) -> AdmittedNet:
-        path = expert_net_path(key)
+    def _register_bundled_file(self, key: ConfigKey, name: str) -> AdmittedNet:
+        path = expert_net_path(key, name)
         now = datetime.fromtimestamp(self._clock(), UTC)
         net = register_verified_net(self._folder.models, path, key, now, is_read=lambda _: True)
         if net is None:

@@ -16,6 +16,7 @@ from managers.promotion.records import PromotionRequest
 from managers.runtime.every import every
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.service import Beat, Service
+from managers.state.known_experts import list_known_experts
 from managers.state.leadership_claim import Leadership
 from managers.state.ports import BusyError, StateSource
 from managers.state.records.adopted_nets import BundledNet
@@ -77,13 +78,14 @@ class WarmStarter:
 
     async def _promote_bundled_net(self, game: str) -> None:
         learner = self._source.state.learner(game)
+        name = list_known_experts(game, self._source.state.schema_version)[-1]
         try:
-            net = await self._importer.register_bundled(ConfigKey.parse(game))
+            net = await self._importer.register_bundled(ConfigKey.parse(game), name)
         except RingriftError as error:
             self._warn_once(f"{game} cannot start from the bundled net: {error}")
             return
         if net.sha256 != learner.champion and net.sha256 not in learner.blocked:
-            await self._promotion.promote_bundled_net(learner, net)
+            await self._promotion.promote_bundled_net(learner, net, name)
 
     def _warn_once(self, message: str) -> None:
         if message not in self._logged_warnings:

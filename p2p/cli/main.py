@@ -103,7 +103,7 @@ def play(
                 "comes with RingRift) or the path of a net; heuristic:64 and PATH:64 search with 64 simulations, "
                 "PATH:2s for two seconds, PATH:0 uses the policy without search. level:beginner, level:novice, "
                 "level:intermediate and level:advanced are easier versions of expert-v1, the expert of 0.3.0. "
-                "expert-v2 and expert-v3 are those of 0.4.0 and 0.5.0; unlike expert, these three never change. "
+                "expert-v2 to expert-v4 are those of 0.4.0 to 0.6.0; unlike expert, these four never change. "
                 "Unspecified seats play as random. Search options go last: expert:64:search=1, PATH:64:c_puct=0.8."
             ),
             show_default="you against beginner",
@@ -199,7 +199,7 @@ def warmup(
 
 
 EvaluatorOption = Annotated[
-    str, typer.Option(help="Position evaluator: heuristic, random, expert, expert-v1 to expert-v3, or a net (.pth).")
+    str, typer.Option(help="Position evaluator: heuristic, random, expert, expert-v1 to expert-v4, or a net (.pth).")
 ]
 SelfplaySimsOption = Annotated[
     int, typer.Option(min=0, help="Simulations per full search; 0 uses the policy without search.")
@@ -439,7 +439,7 @@ def net_export(
     source: Annotated[
         Path | None,
         typer.Option(
-            "--from", metavar="NET", help="A checkpoint, expert, or expert-v1 to expert-v3 (default: expert-v2)."
+            "--from", metavar="NET", help="A checkpoint, expert, or expert-v1 to expert-v4 (default: expert-v2)."
         ),
     ] = None,
     game: GameOption = None,

@@ -29,7 +29,7 @@ from ringrift_core.jobs.runtime.device_reporter import DeviceReporter
 from ringrift_core.jobs.runtime.lifecycle import EmitReport, JobStopped, make_raise_if_stopped
 from ringrift_core.jobs.spec import RatingSpec
 from ringrift_core.players.factory import Agent, load_agent
-from ringrift_core.players.ladder import LADDER_SEARCH, ladder_rungs
+from ringrift_core.players.ladder import LADDER_SEARCH, find_expert_line, ladder_rungs
 from ringrift_core.players.names import NET_SIMS, NEWEST_EXPERT
 from ringrift_core.players.strangers import HANDICAP, list_strangers
 from ringrift_core.storage import make_writable_folder
@@ -71,14 +71,14 @@ def run_rating(spec: RatingSpec, emit: EmitReport, stopped: Callable[[], bool]) 
 
 def _build_plan(spec: RatingSpec) -> RatingPlan:
     opponents = {rung.name: EloEstimate(elo=rung.elo, margin=rung.margin) for rung in ladder_rungs(spec.game)}
-    bundled = f"{spec.bundled}:{NET_SIMS}"
-    if bundled not in opponents:
+    bundled = find_expert_line(spec.game, spec.bundled)
+    if bundled is None:
         raise InvalidArgumentError(f"{spec.bundled} is not on this release's ladder; use {NEWEST_EXPERT}, or upgrade")
     return RatingPlan(
         net=f"{spec.model}:{spec.sims // HANDICAP}",
         players=ConfigKey.parse(spec.game).players,
         opponents=opponents | {f"{link.net}:{NET_SIMS}": link for link in spec.links},
-        bundled=bundled,
+        bundled=bundled.name,
         baselines={f"{baseline.net}:{NET_SIMS // HANDICAP}": baseline for baseline in spec.baselines},
         games=spec.games,
         quick=spec.quick,

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from ringrift_core.players.names import EXPERT_V2, NET_SIMS, NEWEST_EXPERT
+from ringrift_core.players.names import EXPERT_V2, NET_SIMS, NEWEST_EXPERT, VERSIONED_EXPERTS
 
 TABLE_FILE = Path(__file__).with_name("ladder.csv")
 LADDER_SEARCH = 2  # the search version of all rungs and rated nets
@@ -37,7 +37,24 @@ def _read_table() -> Mapping[str, Mapping[str, RatedPlayer]]:
 
 
 RATED_PLAYERS = _read_table()  # by game and name
-EXPERT_ELOS = {game: players[f"{NEWEST_EXPERT}:{NET_SIMS}"].elo for game, players in RATED_PLAYERS.items()}
+
+
+def list_rated_experts(game: str, newest: str = NEWEST_EXPERT) -> list[str]:
+    """List the versioned experts up to `newest` that have a line, the oldest first.
+
+    A version that keeps a game's net has no line of its own. So the last of the list has the net of `newest`.
+    """
+    names = VERSIONED_EXPERTS[: VERSIONED_EXPERTS.index(newest) + 1]
+    return [name for name in names if f"{name}:{NET_SIMS}" in RATED_PLAYERS[game]]
+
+
+def find_expert_line(game: str, name: str) -> RatedPlayer | None:
+    """Return the line with the net of a versioned expert, or None if that net is not rated or the name is unknown."""
+    rated_names = list_rated_experts(game, name) if name in VERSIONED_EXPERTS else []
+    return RATED_PLAYERS[game][f"{rated_names[-1]}:{NET_SIMS}"] if rated_names else None
+
+
+EXPERT_ELOS = {game: lines[f"{list_rated_experts(game)[-1]}:{NET_SIMS}"].elo for game, lines in RATED_PLAYERS.items()}
 
 
 def list_known_opponents(game: str) -> dict[str, float]:

@@ -52,8 +52,9 @@ EXPERT = "expert"  # the best net that comes with RingRift, for every game; a re
 EXPERT_V1 = "expert-v1"  # the expert of 0.3.0; it never changes, because the levels are calibrated with it
 EXPERT_V2 = "expert-v2"  # the expert of 0.4.0; it never changes, because the ladder is measured with it
 EXPERT_V3 = "expert-v3"  # the expert of 0.5.0; it never changes, because stored ratings refer to it
-VERSIONED_EXPERTS = (EXPERT_V1, EXPERT_V2, EXPERT_V3)
-NEWEST_EXPERT = EXPERT_V3  # what `expert` means in this release; it must be on the ladder first
+EXPERT_V4 = "expert-v4"  # the expert of 0.6.0; likewise
+VERSIONED_EXPERTS = (EXPERT_V1, EXPERT_V2, EXPERT_V3, EXPERT_V4)
+NEWEST_EXPERT = EXPERT_V4  # what `expert` means in this release; its new nets must be on the ladder first
 EXPERTS = (EXPERT, *VERSIONED_EXPERTS)
 # The lower rungs of the ladder, with the standard deviation of the noise on the net's logits. They never change.
 NOISY_EXPERTS = {f"{EXPERT_V2}-noise{sigma}": sigma for sigma in (1, 2, 3)}

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult, NetStrength, StrangerResult
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.ladder import RATED_PLAYERS
+from ringrift_core.players.ladder import RATED_PLAYERS, list_rated_experts
 from ringrift_core.players.names import NET_SIMS, NEWEST_EXPERT, OUTSIDER
 
 TABLE_FILE = Path(__file__).with_name("strangers.csv")
@@ -31,6 +31,7 @@ def list_strangers(game: str) -> tuple[str, ...]:
 
 def find_bundled_strength(game: str, name: str = NEWEST_EXPERT) -> NetStrength:
     """Return the fixed figures of a bundled net that is on the ladder."""
+    name = list_rated_experts(game, name)[-1]
     player = RATED_PLAYERS[game][f"{name}:{NET_SIMS}"]
     return NetStrength(
         elo=player.elo,

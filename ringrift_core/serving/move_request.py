@@ -6,7 +6,7 @@ from pydantic import BaseModel
 
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.difficulty_levels import CHAMPION, LEVEL_SEARCH, LEVELS, find_level
-from ringrift_core.players.ladder import EXPERT_ELOS, RATED_PLAYERS
+from ringrift_core.players.ladder import EXPERT_ELOS, find_expert_line
 from ringrift_core.players.names import EXPERT, EXPERT_V1, NET_SIMS, VERSIONED_EXPERTS
 from ringrift_core.search.settings import NEWEST_SEARCH
 from ringrift_core.serving.schemas import MS_MAX, GamePlayers, MoveRequest, ServedPlayer, UnservableRequestError
@@ -80,7 +80,7 @@ def _player_by_name(name: str, key: ConfigKey, champion: ServedPlayer | None) ->
     if name == EXPERT:
         return ServedPlayer(name=EXPERT, elo=EXPERT_ELOS[str(key)])
     if name in VERSIONED_EXPERTS:
-        rated = RATED_PLAYERS[str(key)].get(f"{name}:{NET_SIMS}")
+        rated = find_expert_line(str(key), name)
         return ServedPlayer(name=name, elo=None if rated is None else rated.elo)
     if champion is None:
         raise UnservableRequestError(

@@ -70,7 +70,7 @@ class MoveRequest(PositionRequest):
     """A position, and who chooses in it with how much effort; by default the level `champion`."""
 
     level: LevelName | None = None
-    player: Literal["champion", "expert", "expert-v1", "expert-v2", "expert-v3", "heuristic"] | None = None
+    player: Literal["champion", "expert", "expert-v1", "expert-v2", "expert-v3", "expert-v4", "heuristic"] | None = None
     sims: Annotated[int | None, Field(ge=0, le=SIMS_MAX, description="simulations of the search")] = None
     search: Annotated[int | None, Field(ge=1, le=NEWEST_SEARCH, description="version of the search")] = None
     ms: Annotated[int | None, Field(ge=1, le=MS_MAX, description="search time limit in milliseconds")] = None

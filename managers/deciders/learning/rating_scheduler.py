@@ -12,6 +12,7 @@ from managers.deciders.learning.evaluation_budget import evaluation_cooldown_s
 from managers.deciders.learning.measured_gains import find_gains
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
+from managers.state.known_experts import list_known_experts
 from managers.state.records.ladder_ratings import LINKS_MAX, RatingLink, RatingTask
 from managers.state.records.learners import Learner, Reign
 from managers.state.records.rating_lookups import find_start_strength, list_strengths
@@ -22,7 +23,6 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.game.board_types import LARGE_BOARDS
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.ladder import ladder_rungs
-from ringrift_core.players.names import NEWEST_EXPERT, VERSIONED_EXPERTS
 from ringrift_core.players.strangers import list_strangers
 
 RATING_PRIORITY = 85  # above the loop's gauntlets; below canaries, and gauntlets that a person waits for
@@ -68,7 +68,8 @@ class RatingScheduler:
         if state.schema_version < RatingTask.SINCE or learner.game in self._settings.paused_games:
             return False
         rating = None if learner.champion is None else learner.ladder_ratings.get(learner.champion)
-        return rating is None or rating.vs_bundled.opponent in VERSIONED_EXPERTS[:-1]
+        earlier_experts = list_known_experts(learner.game, state.schema_version)[:-1]
+        return rating is None or rating.vs_bundled.opponent in earlier_experts
 
     def _queue_rating(self, state: ClusterState, learner: Learner, reign: Reign, now: float) -> Decision:
         game = learner.game
@@ -86,7 +87,7 @@ class RatingScheduler:
         task = RatingTask(
             game=game,
             model=reign.sha256,
-            bundled=NEWEST_EXPERT,
+            bundled=list_known_experts(game, state.schema_version)[-1],
             links=() if has_failed else choose_links(learner),
             games=self._games_per_opponent(game),
             no_net_baseline=not _has_passed_no_net_baseline(state, learner, reign),

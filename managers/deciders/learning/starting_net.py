@@ -22,8 +22,8 @@ from managers.state.schema import NotFinalizedError
 from ringrift_core.config.schema import Settings
 from ringrift_core.game.board_types import SHAPES
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.ladder import RATED_PLAYERS
-from ringrift_core.players.names import NET_SIMS, NEWEST_EXPERT
+from ringrift_core.players.names import NEWEST_EXPERT
+from ringrift_core.players.strangers import find_bundled_strength
 
 
 def replace_lost_nets(state: ClusterState, lost: Collection[str]) -> ClusterState:
@@ -83,9 +83,9 @@ def _descends_from_bundled_net(learner: Learner, name: str) -> bool:
     return is_bundled_start and all(reign.kind == "gate" for reign in later_reigns)
 
 
-def build_bundled_promotion(learner: Learner, sha256: str) -> Promote:
-    """Build the command that makes the bundled net champion without any games. `sha256` is that net's digest."""
-    player = RATED_PLAYERS[learner.game][f"{NEWEST_EXPERT}:{NET_SIMS}"]
+def build_bundled_promotion(learner: Learner, sha256: str, name: str = NEWEST_EXPERT) -> Promote:
+    """Build the command that makes a bundled net champion without any games. `sha256` is that net's digest."""
+    strength = find_bundled_strength(learner.game, name)
     result = result_against_bundled(learner, learner.champion)
     reason = "selfplay.bootstrap is expert" if result is None else f"the previous champion {result.summary}"
     return Promote(
@@ -94,7 +94,7 @@ def build_bundled_promotion(learner: Learner, sha256: str) -> Promote:
         expected=learner.champion,
         how="manual",
         reason=reason,
-        bundled=BundledNet(name=NEWEST_EXPERT, elo=player.elo, margin=player.margin),
+        bundled=BundledNet(name=strength.vs_bundled.opponent, elo=strength.elo, margin=strength.margin),
     )
 
 

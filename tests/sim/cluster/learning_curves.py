@@ -20,14 +20,14 @@ from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloEsti
 from ringrift_core.game.board_types import LARGE_BOARDS
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net_cost import WEIGHT_BYTES, count_parameters
-from ringrift_core.players.ladder import EXPERT_ELOS, ladder_rungs
-from ringrift_core.players.names import NET_SIMS, NEWEST_EXPERT
+from ringrift_core.players.ladder import EXPERT_ELOS, ladder_rungs, list_rated_experts
+from ringrift_core.players.names import NET_SIMS
 from ringrift_core.players.strangers import TABLE_FILE, list_strangers
 from tests.sim.cluster.hidden_strengths import HiddenStrengths
 
 STRANGER_SHARES: dict[str, list[float]] = {}  # by game: what each stranger wins against the bundled net
 for line in csv.DictReader(TABLE_FILE.read_text().splitlines()):
-    if line["net"] == NEWEST_EXPERT:
+    if line["net"] == list_rated_experts(line["game"])[-1]:
         STRANGER_SHARES.setdefault(line["game"], []).append(int(line["wins"]) / int(line["games"]))
 
 

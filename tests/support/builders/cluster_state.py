@@ -39,9 +39,10 @@ from managers.state.versioned_codec import encode_command
 from ringrift_core.evaluation.confidence_intervals import clopper_pearson
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.names import NEWEST_EXPERT
+from ringrift_core.players.ladder import list_rated_experts
 
 GAME, OTHER_GAME, GAME_OF_THREE = "hex8_2p", "square8_2p", "square8_3p"
+BUNDLED_NAME = list_rated_experts(GAME)[-1]
 KEY = ConfigKey.parse(GAME)
 NETS = tuple(letter * 64 for letter in "abcdef")
 A, B, C = NETS[:3]
@@ -360,7 +361,7 @@ def rating(net: str) -> AgentRating:
     return AgentRating(sha256=net, sims=64, elo=1300.5, margin=20.25)
 
 
-def rating_outcome(elo: float, wins: int = 76, bundled: str = NEWEST_EXPERT, **more: object) -> RatingOutcome:
+def rating_outcome(elo: float, wins: int = 76, bundled: str = BUNDLED_NAME, **more: object) -> RatingOutcome:
     """A rating on the ladder, with so many wins in 200 games against the bundled net."""
     low, high = clopper_pearson(wins, 200)
     direct = BundledNetResult(

@@ -25,8 +25,7 @@ from ringrift_core.config.schema import BOARD_TYPES, Settings
 from ringrift_core.evaluation.confidence_intervals import clopper_pearson
 from ringrift_core.evaluation.elo_conversion import elo_to_win_rate, win_rate_after_drop
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult
-from ringrift_core.players.ladder import EXPERT_ELOS
-from ringrift_core.players.names import NEWEST_EXPERT
+from ringrift_core.players.ladder import EXPERT_ELOS, list_rated_experts
 from ringrift_core.players.strangers import find_bundled_strength
 from tests.support.builders.cluster_state import StateBuilder
 
@@ -44,8 +43,15 @@ def rating_for_wins(game: str, wins: int) -> LadderRating:
     players = int(game[-2])
     share = wins / RATING_GAMES
     low, high = clopper_pearson(wins, RATING_GAMES)
+    bundled = list_rated_experts(game)[-1]
     result = BundledNetResult(
-        opponent=NEWEST_EXPERT, games=RATING_GAMES, wins=wins, share=share, low=low, high=high, even_share=1 / players
+        opponent=bundled,
+        games=RATING_GAMES,
+        wins=wins,
+        share=share,
+        low=low,
+        high=high,
+        even_share=1 / players,
     )
     elo = EXPERT_ELOS[game] + 400 * log10((players - 1) * share / (1 - share))
     return LadderRating(elo=elo, margin=45, games=2 * RATING_GAMES, vs_bundled=result, at=0, node=None)
@@ -96,7 +102,7 @@ class Night:
     def adopt(self, game: str, hour: float = 0.01) -> str:
         """Make the bundled net champion."""
         digest = self.add_net(game, hour, NetStatus.PROMOTED, job=None, gauntlet=None)
-        result = BundledNetResult.for_bundled_net(NEWEST_EXPERT, int(game[-2]))
+        result = BundledNetResult.for_bundled_net(list_rated_experts(game)[-1], int(game[-2]))
         rating = LadderRating(elo=EXPERT_ELOS[game], margin=30, games=0, vs_bundled=result, at=0, node=None)
         self.crown(game, digest, hour, "bundled", rating)
         return digest

@@ -70,7 +70,9 @@ def test_a_link_plays_like_a_rung_and_adds_its_error(tmp_path, monkeypatch):
     (reference,) = (rung for rung in ladder_rungs(GAME) if rung.name == REFERENCE)
     # The error of a link does not depend on how long the nets search.
     monkeypatch.setattr(rating, "NET_SIMS", 2)
-    monkeypatch.setattr(rating, "ladder_rungs", lambda _game: [replace(reference, name=f"{EXPERT_V2}:2")])
+    rung = replace(reference, name=f"{EXPERT_V2}:2")
+    monkeypatch.setattr(rating, "ladder_rungs", lambda _game: [rung])
+    monkeypatch.setattr(rating, "find_expert_line", lambda _game, _name: rung)
     _, spec = prepare(tmp_path, links=(RatingLink(sha256=B, elo=reference.elo, margin=10_000),))
     assert play(spec)["margin"] > 5000
 

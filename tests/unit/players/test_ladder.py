@@ -9,8 +9,22 @@ from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.matches.significance import count_wins
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.players.factory import load_agent
-from ringrift_core.players.ladder import RATED_PLAYERS, REFERENCE, TABLE_FILE, ladder_rungs
-from ringrift_core.players.names import BUILT_IN_PLAYERS, NET_SIMS, NEWEST_EXPERT, NOISY_EXPERTS
+from ringrift_core.players.ladder import (
+    RATED_PLAYERS,
+    REFERENCE,
+    TABLE_FILE,
+    find_expert_line,
+    ladder_rungs,
+    list_rated_experts,
+)
+from ringrift_core.players.names import (
+    BUILT_IN_PLAYERS,
+    NET_SIMS,
+    NEWEST_EXPERT,
+    NOISY_EXPERTS,
+    VERSIONED_EXPERTS,
+    expert_net_path,
+)
 
 FROZEN_LINES = 177
 FROZEN_DIGEST = "69ab3df0f0f1ea0f3511edc461a5cabb6edf561b222b13c2609c06ee98b52e18"
@@ -26,7 +40,16 @@ def test_lines_are_only_added():
 def test_every_game_has_its_players_and_the_expert_as_a_rung(game):
     assert RATED_PLAYERS[game].keys() >= BUILT_IN_PLAYERS.keys()
     assert RATED_PLAYERS[game]["heuristic"].elo == 1200
-    assert {"random:64", f"{NEWEST_EXPERT}:{NET_SIMS}"} < {rung.name for rung in ladder_rungs(game)}
+    assert {"random:64", find_expert_line(game, NEWEST_EXPERT).name} < {rung.name for rung in ladder_rungs(game)}
+
+
+@pytest.mark.parametrize("key", CONFIG_KEYS, ids=str)
+def test_each_net_of_an_expert_has_one_line(key):
+    nets = [expert_net_path(key, name) for name in VERSIONED_EXPERTS[1:]]
+    assert [expert_net_path(key, name) for name in list_rated_experts(str(key))] == list(dict.fromkeys(nets))
+    lines = [find_expert_line(str(key), name) for name in VERSIONED_EXPERTS[1:]]
+    assert [expert_net_path(key, line.name.removesuffix(f":{NET_SIMS}")) for line in lines] == nets
+    assert find_expert_line(str(key), "expert-v1") is find_expert_line(str(key), "expert-v99") is None
 
 
 @pytest.mark.parametrize("key", CONFIG_KEYS, ids=str)

@@ -8,8 +8,8 @@ import pytest
 from ringrift_core.evaluation.ratings.champion_rating import RatingPlan, rate_champion
 from ringrift_core.evaluation.ratings.estimates import EloEstimate, StrangerResult
 from ringrift_core.evaluation.ratings.gains import judge_gain
-from ringrift_core.players.ladder import EXPERT_ELOS, ladder_rungs
-from ringrift_core.players.names import NET_SIMS, NEWEST_EXPERT
+from ringrift_core.players.ladder import EXPERT_ELOS, find_expert_line, ladder_rungs
+from ringrift_core.players.names import NEWEST_EXPERT
 from ringrift_core.players.strangers import find_bundled_strength
 from tests.sim.cluster.learning_curves import DrawnMatches
 from tests.support.builders.nights import rating_for_wins
@@ -83,7 +83,7 @@ def rate(game, elo, stranger_elo, seed, baseline=None):
         net="new",
         players=int(game[-2]),
         opponents={rung.name: EloEstimate(elo=rung.elo, margin=rung.margin) for rung in ladder_rungs(game)},
-        bundled=f"{NEWEST_EXPERT}:{NET_SIMS}",
+        bundled=find_expert_line(game, NEWEST_EXPERT).name,
         baselines={"old": baseline},
         games=200,
         quick=True,

@@ -75,6 +75,17 @@ def test_the_adapted_champion_is_submitted_once(cluster, tmp_path):
     assert not list((tmp_path / "models" / "incoming").iterdir())
 
 
+@pytest.mark.parametrize(("schema", "name"), [(3, "expert-v3"), (4, "expert-v4")])
+def test_a_game_starts_from_the_newest_bundled_net_that_all_nodes_know(tmp_path, schema, name):
+    promotion = AsyncMock()
+    settings = LiveSettings(build_settings("hex8_4p", selfplay={"bootstrap": "expert"}))
+    importer = NetImporter(NodeFolder(tmp_path), lambda: START)
+    starter = WarmStarter(settings, importer, promotion, StateBuilder(schema=schema), SimpleNamespace(is_leader=True))
+    asyncio.run(starter.submit_initial_nets())
+    _, net, promoted_name = promotion.promote_bundled_net.await_args.args
+    assert (net.sha256, promoted_name) == (file_sha256(expert_net_path(ConfigKey.parse("hex8_4p"), name)), name)
+
+
 def test_nothing_is_submitted_by_a_follower_or_in_a_halt(cluster, tmp_path):
     assert not looked(cluster, NodeFolder(tmp_path), HEX, MORE, leads=False)
     cluster.do(HaltAll(by="ann", reason=""))
@@ -145,7 +156,7 @@ class FakeNets:
         self.is_damaged = is_damaged
         self.requests = []
 
-    async def register_bundled(self, _key):
+    async def register_bundled(self, _key, _name=None):
         if self.is_damaged:
             raise StorageError("damaged")
         return SimpleNamespace(sha256=A)
@@ -153,7 +164,7 @@ class FakeNets:
     async def adapt_to_game(self, _sha256, _made_for, key):
         return await self.register_bundled(key)
 
-    async def promote_bundled_net(self, learner, _net):
+    async def promote_bundled_net(self, learner, _net, _name):
         self.requests.append(("bundled", learner.game))
 
     async def submit(self, request):

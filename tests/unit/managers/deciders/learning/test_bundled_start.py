@@ -120,6 +120,19 @@ def test_one_rating_does_not_outweigh_the_gauntlets_that_lead_from_the_bundled_n
     assert needs_bundled_net(cluster.state, GAME, improve()) is not has_passed_gate
 
 
+def test_a_newer_bundled_net_replaces_the_earlier_one_when_it_beats_it():
+    game = "hex8_4p"
+    cluster = single_node()
+    cluster.do(add_net_command(BUNDLED, game=game))
+    cluster.do(build_bundled_promotion(cluster.learner(game), BUNDLED, "expert-v3"))
+    settings = improve({"games": game})
+    assert not needs_bundled_net(cluster.state, game, settings)
+
+    (job,) = cluster.apply_decision(RatingScheduler(settings).decide(cluster.state, cluster.now))
+    cluster.complete(job.id, rating_outcome(1850, wins=20, bundled=job.task.bundled))
+    assert needs_bundled_net(cluster.state, game, settings)
+
+
 def test_neither_the_run_nor_the_samples_of_a_replaced_champion_are_used():
     cluster = with_champion()
     cluster.count_games(9000, rows=400_000)

@@ -3,7 +3,6 @@
 import numpy as np
 import pytest
 
-from managers.deciders.learning import rating_scheduler
 from managers.deciders.learning.evaluation_budget import gauntlet_cooldown_s
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.learning.rating_scheduler import RatingScheduler, choose_links
@@ -15,7 +14,9 @@ from managers.state.records.rating_lookups import elo_at_promotion, search_adjus
 from managers.state.records.tasks import AblationResult, required_nets
 from managers.state.versioned_codec import decode_state, encode_state
 from ringrift_core.evaluation.ratings.estimates import EloEstimate
+from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.players.ladder import REFERENCE, ladder_rungs
+from ringrift_core.players.names import expert_net_path
 from tests.support.builders.cluster_state import (
     GAME,
     GATE,
@@ -91,13 +92,16 @@ def test_a_paused_game_is_not_rated():
     assert queue(cluster, paused_games=(GAME,)) == []
 
 
-def test_a_new_expert_causes_a_new_rating(monkeypatch):
-    cluster = StateBuilder()
-    cluster.force_promote(A)
-    rate(cluster, 1900)
-    monkeypatch.setattr(rating_scheduler, "VERSIONED_EXPERTS", (rating_scheduler.NEWEST_EXPERT, "expert-v99"))
-    monkeypatch.setattr(rating_scheduler, "NEWEST_EXPERT", "expert-v99")
-    assert rate(cluster, 1900, bundled="expert-v99").bundled == "expert-v99"
+@pytest.mark.parametrize("key", CONFIG_KEYS, ids=str)
+def test_a_new_bundled_net_causes_a_new_rating_once_all_nodes_know_it(key):
+    cluster = StateBuilder(schema=3)
+    cluster.force_promote(A, game=str(key))
+    assert rate(cluster, 1900, bundled="expert-v3").bundled == "expert-v3"
+    assert queue(cluster) == []
+
+    cluster.do(FinalizeUpgrade(schema_version=4))
+    if expert_net_path(key) != expert_net_path(key, "expert-v3"):
+        assert rate(cluster, 1900, bundled="expert-v4").bundled == "expert-v4"
     assert queue(cluster) == []
 
 
