@@ -35,18 +35,18 @@ from tests.support.builders.cluster_state import GAME, StateBuilder
 KEY = ConfigKey.parse(GAME)
 # Levels and stored ratings rest on these nets. A better net gets a new version, and a new column here.
 DIGESTS = {
-    "square8_2p": ("868615af8ba7e16c", "3282563e6d8ca064", "77d54fbdcd7c4509"),
-    "square8_3p": ("196d2b2ddbaf5252", "196d2b2ddbaf5252", "a53f10bd7c3e9d36"),
-    "square8_4p": ("385dca3a03c17e4b", "385dca3a03c17e4b", "da4acd5700805b93"),
-    "square19_2p": ("bbac27e0d69cc4ef", "bbac27e0d69cc4ef", "244f1892da301234"),
-    "square19_3p": ("e2cf5854ec7f10f8", "e2cf5854ec7f10f8", "506c5b8658baf716"),
-    "square19_4p": ("e1d42725beb6b632", "e1d42725beb6b632", "0d085edaca700342"),
-    "hex8_2p": ("a7a94dbf2f8d2989", "a180eb736dfd4b02", "e196e5cd392996cd"),
-    "hex8_3p": ("9b1f3520c8d830b8", "9b1f3520c8d830b8", "1d6e509b299a3424"),
-    "hex8_4p": ("3c856d9f48495553", "3c856d9f48495553", "e3d323026b30e499"),
-    "hexagonal_2p": ("005a73d4bcd57aed", "005a73d4bcd57aed", "9c5cf0a52ccc3f76"),
-    "hexagonal_3p": ("28aed1b8758d3ada", "28aed1b8758d3ada", "475455c8aa5d1abd"),
-    "hexagonal_4p": ("66ab4fe2b1a62026", "66ab4fe2b1a62026", "b2595a2da3fd0097"),
+    "square8_2p": ("868615af8ba7e16c", "3282563e6d8ca064", "77d54fbdcd7c4509", "77d54fbdcd7c4509"),
+    "square8_3p": ("196d2b2ddbaf5252", "196d2b2ddbaf5252", "a53f10bd7c3e9d36", "a53f10bd7c3e9d36"),
+    "square8_4p": ("385dca3a03c17e4b", "385dca3a03c17e4b", "da4acd5700805b93", "da4acd5700805b93"),
+    "square19_2p": ("bbac27e0d69cc4ef", "bbac27e0d69cc4ef", "244f1892da301234", "244f1892da301234"),
+    "square19_3p": ("e2cf5854ec7f10f8", "e2cf5854ec7f10f8", "506c5b8658baf716", "506c5b8658baf716"),
+    "square19_4p": ("e1d42725beb6b632", "e1d42725beb6b632", "0d085edaca700342", "0d085edaca700342"),
+    "hex8_2p": ("a7a94dbf2f8d2989", "a180eb736dfd4b02", "e196e5cd392996cd", "e196e5cd392996cd"),
+    "hex8_3p": ("9b1f3520c8d830b8", "9b1f3520c8d830b8", "1d6e509b299a3424", "1d6e509b299a3424"),
+    "hex8_4p": ("3c856d9f48495553", "3c856d9f48495553", "e3d323026b30e499", "04f5fa84a0b031f1"),
+    "hexagonal_2p": ("005a73d4bcd57aed", "005a73d4bcd57aed", "9c5cf0a52ccc3f76", "9c5cf0a52ccc3f76"),
+    "hexagonal_3p": ("28aed1b8758d3ada", "28aed1b8758d3ada", "475455c8aa5d1abd", "475455c8aa5d1abd"),
+    "hexagonal_4p": ("66ab4fe2b1a62026", "66ab4fe2b1a62026", "b2595a2da3fd0097", "b2595a2da3fd0097"),
 }
 
 
@@ -88,22 +88,25 @@ def test_the_expert_of_0_3_keeps_a_name_while_expert_improves():
     assert (latest.sha256[:16], latest.search) == (DIGESTS[GAME][-1], 2)
 
 
-def plan_match(name: str, schema: int):
-    request = ExperimentRequest(game=GAME, players=("heuristic", f"{name}:8"))
+def plan_match(name: str, schema: int, game: str = GAME):
+    request = ExperimentRequest(game=game, players=("heuristic", f"{name}:8"))
     return plan_experiment(request, StateBuilder(schema=schema).state, Settings())
 
 
-@pytest.mark.parametrize("name", VERSIONED_EXPERTS[1:])
-def test_an_experiment_waits_until_all_nodes_know_the_name(name):
+@pytest.mark.parametrize(("name", "schema"), list(zip(VERSIONED_EXPERTS[1:], (3, 3, 4), strict=True)))
+def test_an_experiment_waits_until_all_nodes_know_the_name(name, schema):
     assert plan_match("expert-v1", schema=2)
-    assert plan_match(name, schema=3)
-    with pytest.raises(NotFinalizedError, match=f"{name} needs state schema 3"):
-        plan_match(name, schema=2)
+    assert plan_match(name, schema)
+    with pytest.raises(NotFinalizedError, match=f"{name} needs state schema {schema}"):
+        plan_match(name, schema - 1)
 
 
-@pytest.mark.parametrize(("schema", "sent", "played"), [(2, "expert", "expert-v2"), (3, NEWEST_EXPERT, NEWEST_EXPERT)])
+@pytest.mark.parametrize(
+    ("schema", "sent", "played"),
+    [(2, "expert", "expert-v2"), (3, "expert-v3", "expert-v3"), (4, "expert-v4", "expert-v4")],
+)
 def test_nodes_of_every_release_play_an_experiment_with_the_same_expert(tmp_path, schema, sent, played):
-    design = plan_match("expert", schema).design
+    design = plan_match("expert", schema, "hex8_4p").design
     job = Job.model_construct(id="trial", task=TrialTask(**dict(design), experiment=1, number=0))
     assert design.players[0].built_in == sent
     assert build_job_spec(job, NodeFolder(tmp_path), cores=1, seed=1).players[0] == f"{played}:8"
