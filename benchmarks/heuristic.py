@@ -3,20 +3,16 @@
 `python benchmarks/heuristic.py`; docs/measurements.md has the figures.
 """
 
-import itertools
 import json
-from collections.abc import Iterator
 from time import perf_counter
 from typing import Any
 
 import numba
 import numpy as np
 
-from ringrift_core.evaluation.elo_conversion import win_rate_to_elo
 from ringrift_core.evaluation.matches.runner import play_match
 from ringrift_core.evaluation.openings import random_openings
 from ringrift_core.game import GameBatch
-from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.baselines import (
     GreedyPlayer,
     HeuristicPlayer,
@@ -25,9 +21,7 @@ from ringrift_core.players.baselines import (
     argmax_legal_ids,
     to_evaluator_input,
 )
-from ringrift_core.players.factory import build_player
 from ringrift_core.players.heuristic_scoring import HEURISTIC_V1, score_positions
-from ringrift_core.players.names import EXPERT
 
 SMALL = ("square8", "hex8")
 LARGE = ("square19", "hexagonal")
@@ -62,19 +56,6 @@ def strength(board: str, name: str, players: int, games: int) -> dict[str, Any]:
         "mean_plies": round(sum(game.plies for game in result.games) / len(result.games), 1),
         "games_per_s": round(len(result.games) / (perf_counter() - started), 1),
     }
-
-
-def levels(games: int = 1000) -> Iterator[dict[str, Any]]:
-    """The Elo of the other players with 95 % bounds, from matches against heuristic-v1, whose Elo is 1200."""
-    for name, board in itertools.product(("random", "greedy", "beginner", "casual", EXPERT), SMALL):
-        key = ConfigKey.parse(f"{board}_2p")
-        players = [
-            build_player(player, key, np.random.default_rng(SEED + seat))
-            for seat, player in enumerate((name, "heuristic"))
-        ]
-        result = play_match(key, players, random_openings(key, games // 2, SEED))
-        elo, low, high = (round(1200 + win_rate_to_elo(rate)) for rate in result.share(0))
-        yield {"config": result.key, "player": name, "elo": elo, "low": low, "high": high}
 
 
 def speed(key: str, games: int) -> dict[str, Any]:
@@ -113,7 +94,6 @@ def main() -> None:
     ]
     report = {
         "matches": matches,
-        "levels": list(levels()),
         "speed": [speed(f"{board}_2p", games) for board, games in SPEED_GAMES.items()],
     }
     print(json.dumps(report, indent=1))
