@@ -37,7 +37,12 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.checkpoint_import import to_admitted_net
 
-NEVER = 100_000_000  # new games before a training: so many that none begins
+# No training begins, and the matches of the forced champion end soon, since they take a core from selfplay.
+SELFPLAY_ONLY = {
+    "training.trigger_threshold_games": 100_000_000,
+    "evaluation.rating_games": 2,
+    "evaluation.proving_games": 0,
+}
 RATIOS = ("per_s", "per_core_s")
 ASKED = ("game", "sims", "processes", "turns", "seconds")
 LOOP = "--loop"
@@ -68,7 +73,7 @@ async def loop(options: argparse.Namespace) -> None:
     """Run a node with the net of its registry as champion, until standard input ends."""
     overrides = {
         "node.data_dir": str(options.loop), "node.cores": options.processes, "games": (options.game,),
-        "selfplay.sims": options.sims, "training.trigger_threshold_games": NEVER,
+        "selfplay.sims": options.sims, **SELFPLAY_ONLY,
     }  # fmt: skip
     settings = load_settings(overrides=overrides).settings
     folder = NodeFolder(options.loop)

@@ -17,7 +17,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 from time import monotonic
 
-from benchmarks.loop_selfplay import NEVER, answer, arguments, loop_command, shown
+from benchmarks.loop_selfplay import SELFPLAY_ONLY, answer, arguments, loop_command, shown
 from benchmarks.selfplay_sides import READY_S, Rates, Side, await_ready, in_turns, kill_all, register_random_net, start
 from managers.machine.node_folder import NodeFolder
 from p2p.cli.node_commands.up import ensure_cluster_token, require_free_ports
@@ -43,7 +43,7 @@ def plans(options: argparse.Namespace, folder: Path) -> tuple[NodeLaunchPlan, ..
 
 def node_command(plan: NodeLaunchPlan, options: argparse.Namespace) -> list[str]:
     """The command of a node that writes the progress of its jobs to standard output."""
-    settings = {"selfplay.sims": str(options.sims), "training.trigger_threshold_games": str(NEVER)}
+    settings = {name: str(value) for name, value in {"selfplay.sims": options.sims, **SELFPLAY_ONLY}.items()}
     words = build_node_arguments(plan, SharedNodeOptions(games=(options.game,), assignments=settings))
     return [sys.executable, "-m", "benchmarks.selfplay_node", *words]
 
