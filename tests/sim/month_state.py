@@ -58,7 +58,7 @@ def month_state(machines: int, now: float = NOW) -> ClusterState:
     ]
     data = dict.fromkeys(names, SelfplayCount(games=10**7, rows=6 * 10**8, newest_at=now))
     answer = ClientLastResult(sequence=2, result=CommandResult(accepted=True, seq=10**7))
-    return ClusterState(
+    state = ClusterState(
         seq=10**8,
         now=now,
         members={
@@ -71,6 +71,11 @@ def month_state(machines: int, now: float = NOW) -> ClusterState:
         learners={GAME: Learner(game=GAME, nets=nets, current=current, reigns=tuple(reigns), data=data)},
         answered={f"gpu-0000/1790000000000/jobs/selfplay-{GAME}-{it}/1": answer for it in range(CLIENTS_MAX)},
     )
+
+    # A leader would replace running jobs whose task differs from the plan's.
+    task = SelfplayScheduler(build_settings()).build_task(state, GAME)
+    active = {name: running.model_copy(update={"task": task}) for name, running in state.jobs.active.items()}
+    return state.model_copy(update={"jobs": JobTable(active=active, finished=state.jobs.finished)})
 
 
 def cpu_ms(work: Callable[[], object]) -> float:
