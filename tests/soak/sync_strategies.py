@@ -26,6 +26,7 @@ from time import monotonic, sleep, time
 from managers.machine.node_folder import NodeFolder
 from p2p.exchange.manifests import NET_CHUNK_BYTES
 from p2p.exchange.transfer.weight_compression import encode_frame
+from p2p.transport.tcp import TcpOption
 from ringrift_core.commands.net import create_net_file
 from ringrift_core.registry.model_files import file_sha256
 from tests.soak.servers import GAME, ServerCluster, hindered, hosts, is_converged, servers
@@ -65,6 +66,8 @@ def export(commit: str, folder: Path) -> Path:
     tree.mkdir(parents=True, exist_ok=True)
     archive = subprocess.run(["git", "-C", ROOT, "archive", commit], check=True, capture_output=True).stdout
     subprocess.run(["tar", "-x", "-C", tree], input=archive, check=True)
+    # 0.3.0 needs a constant that some builds of Python lack.
+    (tree / "sitecustomize.py").write_text(f"import socket\nsocket.TCP_NOTSENT_LOWAT = {TcpOption.NOTSENT_LOWAT:d}\n")
     return tree
 
 
