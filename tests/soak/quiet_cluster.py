@@ -39,6 +39,8 @@ class Observer:
         self.alarms: dict[tuple[str, str], str] = {}  # messages, by source and type
         self.waited: dict[str, float] = {}  # the largest share of each duty's deadline
         self.succeeded = set[str]()
+        # The easy gate admits weak champions, and the first of them takes a while.
+        self.expected = {(SERVE, "ChampionWeaker"), (SERVE, "NoChampion")}
 
     def watch(self, seconds: float) -> None:
         """Poll for a while, then read the incident histories."""
@@ -56,7 +58,7 @@ class Observer:
     def _poll(self, name: str) -> None:
         status = self._cluster.request(name, path="/health" if name == SERVE else "/status")
         for condition in status.get("conditions", ()):
-            if (name, condition["type"]) == (SERVE, "ChampionWeaker"):  # true of the nets that the easy gate admits
+            if (name, condition["type"]) in self.expected:
                 continue
             if condition["severity"] != "info" and (name, condition["type"]) not in self.alarms:
                 self.alarms[name, condition["type"]] = condition["message"]
@@ -100,6 +102,7 @@ def main() -> int:
                 start_all(cluster)
                 print(time.strftime("%T"), "started", flush=True)
                 observer.watch(30 * options.minutes)
+                observer.expected.discard((SERVE, "NoChampion"))
             finally:
                 cluster.end()
     alarms = [f"{source}: {message}" for (source, _), message in observer.alarms.items()]
