@@ -2,8 +2,10 @@
 
 from dataclasses import dataclass, replace
 
+from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.difficulty_levels import CHAMPION
-from ringrift_core.players.names import EXPERT, EXPERT_V1, NEWEST_EXPERT
+from ringrift_core.players.ladder import list_rated_experts
+from ringrift_core.players.names import EXPERT, EXPERT_V1
 from ringrift_core.serving.schemas import SIMS_MAX, ServedPlayer
 
 CHECK_SHARE = 0.25  # of a tier's `think_time_ms`
@@ -16,12 +18,11 @@ class TierNet:
     name: str  # CHAMPION, or the name of a bundled net
     champion_sha256: str | None = None
 
-    @property
-    def model_id(self) -> str:
-        """The name of the net in responses."""
+    def model_id(self, key: ConfigKey) -> str:
+        """The name of the net in responses. `expert` is named after the version that brought the game's net."""
         if self.champion_sha256 is not None:
             return f"{self.name}-{self.champion_sha256[:12]}"
-        return NEWEST_EXPERT if self.name == EXPERT else self.name
+        return list_rated_experts(str(key))[-1] if self.name == EXPERT else self.name
 
 
 @dataclass(frozen=True, slots=True)

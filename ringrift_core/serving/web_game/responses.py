@@ -45,7 +45,7 @@ def build_move_response(
         "ai_type": tier.ai_type,
         "difficulty": request.difficulty,
         "use_neural_net": uses_net,
-        "nn_model_id": net.model_id if net and uses_net else None,
+        "nn_model_id": net.model_id(request.game_state.key) if net and uses_net else None,
         "simulations": result.sims,
     }
 
@@ -55,7 +55,7 @@ def build_evaluation_response(
 ) -> Response:
     """Build the response of `/ai/evaluate_position`. `now` is in ISO 8601."""
     return {
-        "engine_profile": net.model_id,
+        "engine_profile": net.model_id(state.key),
         "board_type": state.board_type,
         "game_id": state.id,
         "move_number": len(state.move_history),
@@ -70,7 +70,7 @@ def build_evaluation_response(
 def build_score_response(request: request_schemas.SeatScoreRequest, result: WebTaskResult, net: TierNet) -> Response:
     """Build the response of `/ai/evaluate`. Raises InvalidArgumentError if the game does not have the seat."""
     breakdown = _seat_evaluation_dict(request.game_state, result, request.player_number)
-    return {"score": breakdown["totalEval"], "breakdown": breakdown, "nn_model_id": net.model_id}
+    return {"score": breakdown["totalEval"], "breakdown": breakdown, "nn_model_id": net.model_id(request.game_state.key)}
 
 
 def build_validation_response(result: WebTaskResult) -> Response:
@@ -113,7 +113,7 @@ def _describe_tier(key: ConfigKey, difficulty: int, champion: ServedPlayer | Non
         "use_neural_net": uses_net,
         "randomness": float(not uses_net),
         "think_time_ms": tier.think_time_ms,
-        "model_id": tier.choose_net(champion).model_id if uses_net else None,
+        "model_id": tier.choose_net(champion).model_id(key) if uses_net else None,
         "heuristic_profile_id": None,
         "overridden": False,
         "artifacts": {},

@@ -16,7 +16,7 @@ from ringrift_core.commands.net import create_net_file
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.play.schemas import PlayerRating
-from ringrift_core.players.names import NEWEST_EXPERT, expert_net_path
+from ringrift_core.players.names import expert_net_path
 from ringrift_core.serving.ratings_file import RATINGS_FILE, encode_ratings
 from ringrift_core.serving.web_game.request_schemas import BODY_BYTES_MAX
 from ringrift_core.storage import write_atomic
@@ -115,7 +115,7 @@ def test_a_weak_champion_serves_moves_but_not_the_web_game(server: ServeProcess,
 
     expert_score = score()
     install(folder / "random.pth", wins=8)
-    assert (named_nets(), score()) == ({NEWEST_EXPERT}, expert_score)
+    assert (named_nets(), score()) == ({"expert-v3"}, expert_score)
     status, health = server.ask("/health")
     assert (status, health["status"]) == (200, "healthy")
     assert [condition["type"] for condition in health["conditions"]] == ["ChampionWeaker"]

@@ -66,3 +66,9 @@ def test_the_top_tier_uses_the_champion_unless_it_is_weaker_than_the_bundled_net
 
 def test_a_search_gets_its_share_of_the_think_time_in_seconds():
     assert DifficultyTier(temperature=0, sims=1, think_time_ms=8000, search_share=0.25).search_s == 2
+
+
+@pytest.mark.parametrize(("players", "model"), [(2, "expert-v3"), (4, "expert-v4")])
+def test_the_bundled_net_keeps_its_name_until_a_release_replaces_it(players, model):
+    health = responses.build_ladder_health(web.LadderHealthQuery("hex8", players), lambda _game: None, "")
+    assert health["tiers"][-1]["model_id"] == model

@@ -17,7 +17,6 @@ from ringrift_core.errors import RulesError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.notation import Position
-from ringrift_core.players.names import NEWEST_EXPERT
 from ringrift_core.search.evaluator import UniformEvaluator
 from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings
 from ringrift_core.serving import search_scheduler
@@ -125,7 +124,8 @@ def test_only_the_server_may_swap_and_only_once():
 
 
 def test_without_a_champion_only_the_top_difficulties_use_the_newest_expert():
-    assert [tier.choose_net(None).model_id for tier in LADDER.values()] == ["expert-v1"] * 8 + [NEWEST_EXPERT] * 2
+    key = Game.start("hex8_4p").config_key
+    assert [tier.choose_net(None).model_id(key) for tier in LADDER.values()] == ["expert-v1"] * 8 + ["expert-v4"] * 2
 
 
 @pytest.mark.usefixtures("short_top_searches")
