@@ -19,6 +19,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+from managers.deciders.learning.rating_scheduler import choose_match_lengths
 from managers.machine.node_folder import NodeFolder
 from managers.rental.ledger import Ledger, RentalEndCause
 from managers.rental.ledger_storage import read_ledger
@@ -145,6 +146,8 @@ async def trial(run: Run) -> None:
 
 
 async def learns(run: Run) -> None:
+    # The demo's ratings are too short to show a gain.
+    run.settings["evaluation"] = {"rating_games": choose_match_lengths("square8_2p").opponent}
     run.start()
     await run.wait_for_end_or_growth()
     assert run.peak_machines > 2, "no machines were added"
