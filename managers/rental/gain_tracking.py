@@ -92,9 +92,12 @@ def needs_final_tests(ledger: Ledger, cluster: ClusterView, now: float) -> bool:
 def begin_tracking(ledger: Ledger, settings_revision: int, now: float) -> GainTracking:
     """Begin to wait for a gain. A rental that is under way keeps its gains, and its allowance unless that is new."""
     before = ledger.gains
+    allowance = ledger.allowance
     start_dollars = ledger.spent_dollars
     if before is not None and before.budget_dollars == ledger.plan.budget_dollars:
         start_dollars = before.start_dollars
+    elif allowance is not None and allowance.chosen_plan.budget_dollars == ledger.plan.budget_dollars:
+        start_dollars = allowance.spent_before  # machines have cost something since the user allowed the amount
     return GainTracking(
         since=now,
         budget_dollars=ledger.plan.budget_dollars,

@@ -7,10 +7,11 @@ import pytest
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.rental.auto_scaling import AutoScaler, count_useful_machines
 from managers.rental.cluster_view import ClusterView, GameProgress
-from managers.rental.gain_tracking import count_allowed_machines, follow_gains, needs_final_tests
+from managers.rental.gain_tracking import count_allowed_machines, follow_gains, hourly_dollars_max, needs_final_tests
 from managers.rental.ledger import RentalEndCause, RentalPhase
 from managers.rental.limits import SURPLUS_S, release_over_limits, release_unneeded
 from managers.rental.offer_ranking import MatchedOffer
+from managers.rental.plan_edits import grant_allowance
 from managers.rental.view_builder import RenterObservations, build_cluster_view
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import SetRentalPauses
@@ -258,3 +259,15 @@ def test_final_tests_are_requested_at_most_every_20_minutes_and_only_in_schema_4
     rental.poll(dollars=46)
     view = replace(rental.view, final_tests_at=None if age_s is None else rental.now - age_s)
     assert needs_final_tests(rental.ledger, view, rental.now) == is_needed
+
+
+@pytest.mark.parametrize(("later_budget", "hourly_dollars"), [(None, 1.2), (31.5, 2.0)])
+def test_what_the_first_machines_cost_does_not_lower_the_hourly_limit(later_budget, hourly_dollars):
+    """Tracking begins one check after the allowance. A budget from the settings counts from that check."""
+    rental = TrackedRental()
+    rental.poll(dollars=11)
+    rental.ledger = grant_allowance(rental.ledger, 12, ["vast"], rental.now)
+    if later_budget is not None:
+        rental.change_plan(budget_dollars=later_budget)
+    rental.poll(dollars=0.5)
+    assert hourly_dollars_max(rental.ledger, machines=3) == pytest.approx(hourly_dollars, abs=0.001)
