@@ -70,7 +70,11 @@ def build_evaluation_response(
 def build_score_response(request: request_schemas.SeatScoreRequest, result: WebTaskResult, net: TierNet) -> Response:
     """Build the response of `/ai/evaluate`. Raises InvalidArgumentError if the game does not have the seat."""
     breakdown = _seat_evaluation_dict(request.game_state, result, request.player_number)
-    return {"score": breakdown["totalEval"], "breakdown": breakdown, "nn_model_id": net.model_id(request.game_state.key)}
+    return {
+        "score": breakdown["totalEval"],
+        "breakdown": breakdown,
+        "nn_model_id": net.model_id(request.game_state.key),
+    }
 
 
 def build_validation_response(result: WebTaskResult) -> Response:
