@@ -261,13 +261,18 @@ def test_final_tests_are_requested_at_most_every_20_minutes_and_only_in_schema_4
     assert needs_final_tests(rental.ledger, view, rental.now) == is_needed
 
 
-@pytest.mark.parametrize(("later_budget", "hourly_dollars"), [(None, 1.2), (31.5, 2.0)])
-def test_what_the_first_machines_cost_does_not_lower_the_hourly_limit(later_budget, hourly_dollars):
-    """Tracking begins one check after the allowance. A budget from the settings counts from that check."""
+def test_what_the_first_machines_cost_does_not_lower_the_hourly_limit():
     rental = TrackedRental()
-    rental.poll(dollars=11)
+    rental.poll(dollars=11)  # an earlier night
     rental.ledger = grant_allowance(rental.ledger, 12, ["vast"], rental.now)
-    if later_budget is not None:
-        rental.change_plan(budget_dollars=later_budget)
     rental.poll(dollars=0.5)
-    assert hourly_dollars_max(rental.ledger, machines=3) == pytest.approx(hourly_dollars, abs=0.001)
+    assert hourly_dollars_max(rental.ledger, machines=3) == pytest.approx(12 / 10, abs=0.001)
+
+
+def test_a_budget_from_the_settings_replaces_an_earlier_allowance():
+    rental = TrackedRental()
+    rental.ledger = grant_allowance(rental.ledger, 12, ["vast"], rental.now)
+    rental.poll(dollars=10)
+    rental.change_plan(budget_dollars=30)
+    rental.poll()
+    assert hourly_dollars_max(rental.ledger, machines=3) == pytest.approx((30 - 10) / 10, abs=0.001)
