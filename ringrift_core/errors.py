@@ -10,6 +10,7 @@ RingriftError
         UnreadableError   a read has failed, though the file may be intact (storage.py)
     TrainingError     a training run cannot continue, though its files are sound
         DivergedError     its loss is no longer finite
+    CudaError         our kernels cannot be compiled for a GPU, or do not run correctly on it
     InvariantError    a bug in RingRift: something that must never happen did
 """
 
@@ -48,6 +49,10 @@ class TrainingError(RingriftError):
 
 class DivergedError(TrainingError):
     """The loss or the weights of a training run are no longer finite."""
+
+
+class CudaError(RingriftError):
+    """Our kernels cannot be compiled for a GPU, or do not run correctly on it."""
 
 
 class InvariantError(RingriftError):

@@ -18,6 +18,7 @@ class ComputeFallback(StrEnum):
     COMPILE = "Uncompiled"
     PRECISION = "FullPrecision"
     BATCH = "SmallerBatch"
+    KERNELS = "NoCudaKernels"
     PRIORITY = "NoGpuPriority"
     ONE_GPU = "OneGpu"  # reported by the node, which grants the GPUs
 

@@ -25,6 +25,7 @@ RULES_IMPORTS = {
     "pickle",
     "shutil",
     "platform",
+    "re",
     "collections.abc",
     "contextlib",
     "pathlib",
@@ -73,14 +74,14 @@ def test_nobody_imports_tests():
 
 
 def test_kernels_import_only_kernels():
-    """Compiled code cannot use anything else, and the digest of compiled code covers the rules and its folder only."""
+    """Compiled code cannot use anything else, and the digest of compiled code covers only the rules and kernels."""
     for path in sources("ringrift_core"):
         if path.parent.name not in {"rules", "kernels"}:
             continue
         foreign = {
             name
             for name in imports_of(path)
-            if not name.startswith(("ringrift_core.game.rules", module_name(path).rpartition(".")[0]))
+            if not re.match(r"ringrift_core\.(game\.rules|[\w.]+\.kernels)\b", name)
             and not any(name == known or name.startswith(f"{known}.") for known in RULES_IMPORTS)
         }
         assert not foreign or path.name == "jit_cache.py", path
@@ -142,6 +143,7 @@ def test_every_module_is_used():
         "p2p.local_cluster.tether",
         "p2p.rollout.rollback_check",
         "ringrift.pettingzoo",
+        "ringrift_core.cuda.compiler",
         "ringrift_core.evaluation.book_maker",
         "ringrift_core.jobs.__main__",
         "ringrift_core.jobs.moved_training",

@@ -1,9 +1,9 @@
 """How kernels are compiled: two decorators, and the uncompiled mode.
 
 `@kernel` marks a scalar function that other kernels call; `@entry` one that Python calls, which is cached on
-disk with all it calls (jit_cache.py). Kernels live in the rules and in folders named `kernels`, which import the
-rules and themselves only. With NUMBA_DISABLE_JIT=1 the same source runs as plain Python; `as_kernel_arg` then hands out
-memoryviews, whose items are exact Python ints (a value that would not fit the array raises instead of wrapping).
+disk with all it calls (jit_cache.py). Kernels live in the rules and in folders named `kernels`, which import only
+the rules and other kernels. With NUMBA_DISABLE_JIT=1 the same source runs as plain Python; `as_kernel_arg` then hands
+out memoryviews, whose items are exact Python ints (a value that would not fit the array raises instead of wrapping).
 """
 
 from collections.abc import Callable, MutableSequence, Sequence
@@ -49,6 +49,8 @@ ARGUMENTS = {
     "longs_rows": types.Array(types.int64, 2, "C"),
     "floats_rows": types.Array(types.float32, 2, "C"),
     "states_of": types.Array(types.int16, 3, "C"),  # [games, nodes, words]
+    "longs_blocks": types.Array(types.int64, 3, "C"),
+    "floats_blocks": types.Array(types.float32, 3, "C"),
 }
 COMPILED = not numba_config.DISABLE_JIT
 LINKED_VERSIONS = frozenset({"0.68"})
@@ -128,4 +130,4 @@ def as_kernel_arg(array: npt.NDArray[Any]) -> Any:  # noqa: ANN401 - a different
         return array
     if array.ndim == 1:
         return memoryview(array.data)
-    return [memoryview(row.data) for row in array]
+    return [as_kernel_arg(row) for row in array]

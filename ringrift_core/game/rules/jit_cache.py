@@ -1,8 +1,9 @@
 """The disk cache for the compiled code of entries, and its fallback where nothing can be written.
 
-The name of a cache folder is a digest of all that compiled code depends on: the source of the rules and of the folder
-that defines the entry, the versions of numba and Python, and the CPU that code is made for. An edited rule or another
-machine never runs old code, and copies of the same source share what was compiled.
+The name of a cache folder is a digest of all that compiled code depends on: the source of the rules, of the folder
+that defines the entry and of the kernel folders that it imports, the versions of numba and Python, and the CPU that
+code is made for. An edited rule or another machine never runs old code, and copies of the same source share what was
+compiled.
 
 A folder that is complete is used, even if it is read-only. Where nothing can be written, a private folder for temporary
 files takes its place. A disk failure costs a recompilation, never the job.
@@ -11,6 +12,7 @@ files takes its place. A disk failure costs a recompilation, never the job.
 import hashlib
 import os
 import platform
+import re
 import shutil
 from collections.abc import Callable
 from contextlib import suppress
@@ -31,6 +33,7 @@ from ringrift_core.config.environment import cache_dir, fallback_cache_dir
 COMPLETE = "complete"  # the file that says that every entry is compiled
 FREE_BYTES_MIN = 32 << 20  # free disk space needed to use a cache folder; all entries together take 5 MB
 RULES = Path(__file__).parent
+KERNEL_IMPORT = re.compile(r"^from ringrift_core\.([\w.]+\.kernels)\b", re.MULTILINE)
 UNREADABLE = (OSError, EOFError, ValueError, LookupError, AttributeError, ImportError, UnpicklingError)
 
 
@@ -101,6 +104,18 @@ def sources_digest(folder: Path) -> str:
     return digest.hexdigest()
 
 
+def list_source_folders(folder: Path) -> list[Path]:
+    """The folders whose source the entries of a kernel folder may contain: the rules, itself and what it imports."""
+    folders = [RULES, folder]
+    for importer in folders:  # the list grows during the loop
+        for path in sorted(importer.glob("*.py")):
+            for package in KERNEL_IMPORT.findall(path.read_text("utf-8")):
+                imported = RULES.parents[1].joinpath(*package.split("."))
+                if imported not in folders:
+                    folders.append(imported)
+    return folders
+
+
 def target_cpu_signature() -> tuple[str, str, str]:
     """Return the target triple, CPU name and CPU features, as overridden by NUMBA_CPU_NAME and NUMBA_CPU_FEATURES."""
     name = numba_config.CPU_NAME
@@ -115,8 +130,7 @@ def target_cpu_signature() -> tuple[str, str, str]:
 def relative_cache_path(folder: Path) -> Path:
     """Return the cache folder of a kernel folder, relative to the user's cache directory."""
     parts = (
-        sources_digest(RULES),
-        sources_digest(folder),
+        *map(sources_digest, list_source_folders(folder)),
         numba.__version__,
         platform.python_version(),
         *target_cpu_signature(),

@@ -28,7 +28,7 @@ RAY_DOWN = RAY_UP + CELLS * DIRECTIONS  # [cell, DIRECTIONS] the opposite rays
 DISTANT = RAY_DOWN + CELLS * DIRECTIONS  # [cell, HEIGHTS] cells on its rays at that distance or more
 SIDE_STEP = DISTANT + CELLS * HEIGHTS  # [8, 256] by byte of a set: the territory neighbours of its cells
 BORDER_STEP = SIDE_STEP + 8 * 256  # [8, 256] the same for the steps by which a border grows (R145)
-COMPONENT_MEMO = BORDER_STEP + 8 * 256  # [entries, 2] argument and result
+COMPONENT_MEMO = BORDER_STEP + 8 * 256  # [entries, 2] argument XOR result, and result
 RUN_MEMO = COMPONENT_MEMO + (2 << MEMO_BITS)
 TABLE_WORDS = RUN_MEMO + (2 << MEMO_BITS)
 
@@ -105,7 +105,11 @@ def flood_fill(tables: Words, step: int, seed: int, within: int) -> int:
 
 @kernel
 def memo_offset(memo: int, cells: int) -> int:
-    """The offset of a set's entry in a memo. An unused entry holds the result for the empty set, 0."""
+    """The offset of a set's entry in a memo. An unused entry holds the result for the empty set, 0.
+
+    Threads share the memos without a lock. If two write an entry at once, its words no longer XOR to an argument
+    (Hyatt and Mann's lockless hashing).
+    """
     # Multiplicative hashing: the top bits of the product select the entry.
     return memo + 2 * (((cells * HASH_FACTOR) >> (CELLS - MEMO_BITS)) & ((1 << MEMO_BITS) - 1))
 
@@ -114,17 +118,20 @@ def memo_offset(memo: int, cells: int) -> int:
 def lowest_connected_component(tables: Words, cells: int) -> int:
     """The connected component of a set that contains its lowest cell."""
     entry = memo_offset(COMPONENT_MEMO, cells)
-    if tables[entry] != cells:
-        tables[entry] = cells
-        tables[entry + 1] = flood_fill(tables, SIDE_STEP, bit(lowest_bit(cells)), cells) if cells != 0 else 0
-    return tables[entry + 1]
+    component = tables[entry + 1]
+    if tables[entry] ^ component != cells:
+        component = flood_fill(tables, SIDE_STEP, bit(lowest_bit(cells)), cells) if cells != 0 else 0
+        tables[entry] = cells ^ component
+        tables[entry + 1] = component
+    return component
 
 
 @kernel
 def longest_run(tables: Words, markers: int) -> int:
     """The largest number of these markers that stand in a row."""
     entry = memo_offset(RUN_MEMO, markers)
-    if tables[entry] != markers:
+    longest = tables[entry + 1]
+    if tables[entry] ^ longest != markers:
         longest = 0
         remaining = markers
         while remaining != 0:
@@ -132,6 +139,6 @@ def longest_run(tables: Words, markers: int) -> int:
             remaining ^= bit(cell)
             for ray in range(cell * DIRECTIONS, (cell + 1) * DIRECTIONS):
                 longest = max(longest, 1 + popcount(clip_ascending_ray(tables[RAY_UP + ray], ~markers)))
-        tables[entry] = markers
+        tables[entry] = markers ^ longest
         tables[entry + 1] = longest
-    return tables[entry + 1]
+    return longest
