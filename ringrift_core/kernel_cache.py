@@ -37,31 +37,30 @@ from ringrift_core.game import batch  # noqa: F401 - this import and the next on
 from ringrift_core.game.rules import jit, jit_cache
 from ringrift_core.game.rules.jit_cache import COMPLETE
 from ringrift_core.jobs.runtime.lifecycle import exit_with_parent
-from ringrift_core.nn.kernels import encoding, forward, net_backprop, trunk_backprop, weight_updates  # noqa: F401
-from ringrift_core.nn.tactics.kernels import features  # noqa: F401
+from ringrift_core.nn.kernels import (  # noqa: F401
+    encoding,
+    forward,
+    net_backprop,
+    policy_logits,
+    trunk_backprop,
+    weight_updates,
+)
 from ringrift_core.players.kernels import lookahead  # noqa: F401
 from ringrift_core.search.kernels import (  # noqa: F401
     graph_leaves,
     graph_results,
+    tree_results,
     tree_simulations,
     turn_solver,
     winning_decisions,
     winning_steps,
 )
 from ringrift_core.selfplay.kernels import replay  # noqa: F401
+from ringrift_core.selfplay.slots.kernels import gumbel_games, host_batches, puct_games  # noqa: F401
 
 FIRST_GAMES = (
-    ("score_decisions", "apply_many", "replay_games", "rank_many", "hash_many"),
-    (
-        "advance_many",
-        "begin_game",
-        "gather_many",
-        "collect",
-        "feed",
-        "gather_root_ids",
-        "count_legal_decisions",
-        "read_roots",
-    ),
+    ("score_decisions", "replay_games", "begin_game", "pack_legal_ids", "unpack_logits"),
+    ("advance_gumbel_games",),
 )
 """Entries for games of the heuristic player, which are played before there is a net. One group per process."""
 REPLAY = (
@@ -69,7 +68,15 @@ REPLAY = (
     ("apply_decision", "begin_game", "claim_cells", "hash_state", "ranking"),
 )
 """Entries that replay a game for people to watch. One group per process."""
-SEARCH = ("mark_winning_decisions", "solve_turns", "find_winning_step", "collect_leaves", "feed_leaves", "read_results")
+SEARCH = (
+    "mark_winning_decisions",
+    "solve_turns",
+    "find_winning_step",
+    "collect_leaves",
+    "feed_leaves",
+    "read_results",
+    "advance_puct_games",
+)
 """About half of the remaining work; the second process compiles these entries, and the first one all others."""
 GC_THRESHOLD = 100_000  # allocations between garbage collections; at Python's 700 they slow the compiler down
 NICE_LOWEST = 19  # niceness: the lowest priority

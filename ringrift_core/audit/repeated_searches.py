@@ -10,7 +10,6 @@ A game is recorded under the net that finished it, so only positions after that 
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from itertools import pairwise
 from typing import Any
 
 import numpy as np
@@ -157,7 +156,7 @@ class _RepeatSearchResults:
             roots = override_with_wins(roots, batch, slots)
 
         # Round the policy targets as a shard does, so that they are comparable with the stored ones.
-        packed = np.concatenate([quantize_policy(roots.target[start:end]) for start, end in pairwise(samples.offsets)])
+        packed = quantize_policy(roots.target, samples.offsets)
         values = np.take_along_axis(roots.values, samples.agents, 1)
         policy = dequantize_policy(packed, samples.offsets)
         return _RepeatSearchResults(samples, policy, values, roots.best, roots.drawn, drawn_decisions)

@@ -487,6 +487,14 @@ def disable_openmp_spinning() -> None:
     os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")
 
 
+def allow_all_gpu_queues() -> None:
+    """Let CUDA use 32 hardware queues instead of 8, unless the user has chosen. Call this before CUDA starts.
+
+    Streams that share a queue can wait for each other.
+    """
+    os.environ.setdefault("CUDA_DEVICE_MAX_CONNECTIONS", "32")
+
+
 def runtime_dir() -> Path | None:
     """This user's folder for sockets (`$XDG_RUNTIME_DIR`), None when the system has none."""
     folder = os.environ.get("XDG_RUNTIME_DIR")

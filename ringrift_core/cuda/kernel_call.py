@@ -8,7 +8,6 @@ On a GPU a launch is queued on PyTorch's current stream, so a CUDA graph can rec
 
 import struct
 from collections.abc import Iterator
-from itertools import starmap
 from typing import Any
 
 import numpy as np
@@ -58,12 +57,13 @@ class KernelCall:
 
 def _to_cpu_argument(kind: Any, value: Any) -> object:  # noqa: ANN401 - numba has no types
     if isinstance(kind, types.BaseNamedTuple):
-        return type(value)(*starmap(_to_cpu_argument, zip(kind.types, value, strict=True)))
+        return type(value)(*map(_to_cpu_argument, kind.types, value, strict=True))
     if not isinstance(kind, types.Array):
         return value
     _check_tensor(kind, value)
     array = value.numpy()
-    array.flags.writeable = kind.mutable  # or numba would compile the entry for another type
+    if not kind.mutable:
+        array.flags.writeable = False  # or numba would compile the entry for another type
     return jit.as_kernel_arg(array)
 
 

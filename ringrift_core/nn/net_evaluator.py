@@ -8,7 +8,7 @@ gets back one logit per legal id and one win probability per seat, from one of t
 import gc
 import logging
 from copy import deepcopy
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import numpy as np
@@ -25,7 +25,7 @@ from ringrift_core.nn.autotune.speed_measurement import PRECISION_NAMES
 from ringrift_core.nn.backends import cuda_devices, gpu_net
 from ringrift_core.nn.backends.cpu_net import CpuNet
 from ringrift_core.nn.backends.gpu_transfer import CPU, tensor_device_name
-from ringrift_core.nn.net import Net, NetInputs
+from ringrift_core.nn.net import Net, NetInputs, TrunkFn
 from ringrift_core.nn.position_encoder import PositionEncoder
 from ringrift_core.search.evaluator import Evaluation, Positions
 
@@ -150,6 +150,22 @@ class NetEvaluator:
             gc.collect()  # a compiled trunk is part of reference cycles
         cuda_devices.release_memory()
 
+    def get_device_net(self) -> tuple[Net, TrunkFn]:
+        """Return the copy of the net that computes on the device, and the function that runs its trunk."""
+        if self.device.type == CPU:
+            return self.net, self.net.trunk
+        backend = self._ensure_gpu_net()
+        return backend.net, backend.trunk
+
+    def fall_back_from_fp16(self) -> bool:
+        """After an overflow, switch to fp32 if tuning has chosen fp16. Return whether it has."""
+        if self.dtype != torch.float16 or self.tuned_dtype is None:
+            return False
+        extra = ComputeFallback.PRECISION.log_extra
+        logger.warning("this net for %s overflows in fp16: falling back to fp32", self.net.key, extra=extra)
+        self.load_weights(self.net, torch.float32)
+        return True
+
     def encode(self, positions: Positions) -> dict[str, npt.NDArray[Any]]:
         """Encode positions as one array per field of `NetInputs`."""
         return self._encoder.encode(positions)
@@ -198,10 +214,7 @@ class NetEvaluator:
         outputs = self._ensure_gpu_net()(arrays)
         # Check every batch for overflow. The net has no normalisation layers to bound its activations, so the earlier
         # check on sample positions is not enough.
-        if self.dtype == torch.float16 and self.tuned_dtype is not None and not all_finite(*outputs):
-            extra = ComputeFallback.PRECISION.log_extra
-            logger.warning("this net for %s overflows in fp16: falling back to fp32", self.net.key, extra=extra)
-            self.load_weights(self.net, torch.float32)
+        if self.dtype == torch.float16 and not all_finite(*outputs) and self.fall_back_from_fp16():
             outputs = self._ensure_gpu_net()(arrays)
         self.computed_on = self._ensure_gpu_net().computed_on
         return outputs
@@ -221,5 +234,5 @@ def split_positions(positions: Positions, batch: int) -> list[Positions]:
         last = min(first + batch, len(positions))
         offsets = positions.legal.offsets[first : last + 1]
         legal = RaggedIds(positions.legal.ids[offsets[0] : offsets[-1]], offsets - offsets[0])
-        parts.append(Positions(positions.board, positions.players, positions.states, positions.rows[first:last], legal))
+        parts.append(replace(positions, rows=positions.rows[first:last], legal=legal))
     return parts

@@ -9,12 +9,13 @@ from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
-from ringrift_core.game.rules.observation import CELL_FIELDS, GLOBAL_FIELDS
+from ringrift_core.game.rules.observation import GLOBAL_FIELDS
 from ringrift_core.game.state_vector import scratch_length
 from ringrift_core.nn.input_features import CELL_INPUTS
 from ringrift_core.nn.kernels import encoding
-from ringrift_core.nn.tactics.kernels.features import SCRATCH_ROWS, observe_tactics
+from ringrift_core.nn.tactics.kernels.features import SCRATCH_ROWS
 from ringrift_core.search.evaluator import Positions
+from ringrift_core.system.worker_threads import map_in_threads
 
 MEMBERS_CAPACITY = 4096  # initial capacity for the cells of lines and regions; it grows when needed
 
@@ -28,8 +29,6 @@ class PositionEncoder:
         self._board = board
         self._scratch = np.zeros((1, scratch_length(board)), np.int16)
         self._capacity = MEMBERS_CAPACITY
-        scratch_rows = len(board.directions), SCRATCH_ROWS
-        self._tactics_scratch = [np.zeros((rows, board.cell_count + 1), np.int64) for rows in scratch_rows]
 
     @property
     def _geometry(self) -> Any:  # noqa: ANN401 - as `as_kernel_arg`
@@ -40,13 +39,17 @@ class PositionEncoder:
         """Encode positions as one array per field of `NetInputs`."""
         rows = positions.rows
         ids = positions.legal.ids
+        threads = positions.threads
         cells = np.empty((len(rows), self._fields * self._board.cell_count), np.int8)
         global_fields = np.empty((len(rows), len(GLOBAL_FIELDS)), np.int16)
-        kernel_args = [jit.as_kernel_arg(array) for array in (positions.states, rows, cells, global_fields)]
-        encoding.observe_states(self._geometry, *kernel_args)
-        if self._fields > len(CELL_FIELDS):
-            arrays: list[npt.NDArray[Any]] = [positions.states, rows, *self._tactics_scratch, cells]
-            observe_tactics(self._geometry, *map(jit.as_kernel_arg, arrays))
+
+        def observe(thread: int) -> None:
+            share = thread * len(rows) // threads, (thread + 1) * len(rows) // threads
+            scratch = (np.empty(shape, np.int64) for shape in tactics_scratch_shapes(self._board, blocks=1))
+            arrays = (positions.states, rows, *scratch, cells, global_fields)
+            encoding.observe_states(*share, self._geometry, *map(jit.as_kernel_arg, arrays))
+
+        map_in_threads(observe, range(threads), threads)
 
         first = self._board.actions.first
         member_of, member_cell = self._line_and_region_cells(positions)
@@ -71,3 +74,8 @@ class PositionEncoder:
             if count <= self._capacity:
                 return member_of[:count], cells[:count]
             self._capacity = 2 * count
+
+
+def tactics_scratch_shapes(board: Board, blocks: int) -> list[tuple[int, int, int]]:
+    """The shapes of `views` and `scratch` for `observe_states`."""
+    return [(blocks, rows, board.cell_count + 1) for rows in (len(board.directions), SCRATCH_ROWS)]

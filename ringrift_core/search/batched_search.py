@@ -24,9 +24,9 @@ from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
 from ringrift_core.game.state_vector import scratch_length, state_length
-from ringrift_core.search.evaluator import Evaluation, Evaluator, Float32Array, Positions
+from ringrift_core.search.allocation import Shapes
+from ringrift_core.search.evaluator import Evaluation, Evaluator, Float32Array, Positions, check_evaluation
 from ringrift_core.search.kernels import tree_arrays, tree_simulations
-from ringrift_core.search.kernels.evaluation_cache import EvaluationCache
 from ringrift_core.search.kernels.graph_simulations import EXCLUDED_LOGIT
 from ringrift_core.search.principal_variation import RootBranch
 
@@ -174,14 +174,7 @@ class BatchedSearch(ABC):
         """
         pending = self._pending_slots
         legal = self._pending_legal
-        expected_shapes = (len(legal.ids),), (len(pending), self.players)
-        shapes = evaluation.logits.shape, evaluation.values.shape
-        if shapes != expected_shapes:
-            raise InvalidArgumentError(
-                f"the evaluator returned policy and value arrays with shapes {shapes}; expected {expected_shapes}"
-            )
-        if not (np.isfinite(evaluation.logits).all() and np.isfinite(evaluation.values).all()):
-            raise InvalidArgumentError("an evaluation is NaN or infinite; the net that produced it is broken")
+        check_evaluation(evaluation, legal, self.players)
 
         values = np.zeros((len(pending), tree_arrays.AGENTS_MAX), np.float32)
         values[:, : self.players] = evaluation.values
@@ -297,7 +290,7 @@ class BatchedSearch(ABC):
 
     # ---- arrays ----
 
-    def _allocate_trees(self, shapes: Mapping[str, tuple[tuple[int, ...], Any]]) -> None:
+    def _allocate_trees(self, shapes: Shapes) -> None:
         """Grow the arrays in `_trees` to these shapes and types per slot, keeping their content."""
         for name, (shape, kind) in shapes.items():
             old_array = self._trees.get(name)
@@ -313,23 +306,14 @@ class BatchedSearch(ABC):
             new_array[slot][old_extent] = old_array[slot]
 
 
-def allocate_cache(entries: int, logits: int) -> EvaluationCache:
-    """Allocate an empty cache for `entries` evaluations with a total of `logits` logits."""
-    return EvaluationCache(
-        keys=jit.as_kernel_arg(np.zeros(entries, np.int64)),
-        places=jit.as_kernel_arg(np.zeros((entries, 2), np.int64)),
-        values=jit.as_kernel_arg(np.zeros((entries, tree_arrays.AGENTS_MAX), np.float32)),
-        logits=jit.as_kernel_arg(np.zeros(logits, np.float32)),
-        head=jit.as_kernel_arg(np.zeros(1, np.int64)),
-    )
-
-
 def summarize_root(search: BatchedSearch, roots: RootResults, i: int, slot: int) -> RootSummary:
     """Summarise the search in `slot`, whose results are entry `i` of `roots`."""
     first, last = roots.legal.offsets[i : i + 2]
-    visits = roots.visits[first:last]
-    prior = search.prior(slot)
+    return summarize_decisions(roots.legal[i], search.prior(slot), roots.visits[first:last], roots.values[i])
+
+
+def summarize_decisions(ids: Uint16Array, prior: Float32Array, visits: IntArray, values: Float32Array) -> RootSummary:
+    """Summarise a root, given the prior and the visits of its legal ids, and its values by agent."""
     order = np.lexsort((-prior, -visits))[:SUMMARY_DECISIONS]
-    ids = roots.legal.ids[first:last]
     top = [(int(ids[index]), round(float(prior[index]), SUMMARY_DIGITS), int(visits[index])) for index in order]
-    return RootSummary([round(float(value), SUMMARY_DIGITS) for value in roots.values[i]], top)
+    return RootSummary([round(float(value), SUMMARY_DIGITS) for value in values], top)

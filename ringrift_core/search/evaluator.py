@@ -6,10 +6,12 @@ from typing import Protocol
 import numpy as np
 import numpy.typing as npt
 
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.batch import Int16Array, IntArray, RaggedIds
 from ringrift_core.game.board import Board
 
 Float32Array = npt.NDArray[np.float32]
+NOT_FINITE = "an evaluation is NaN or infinite; the net that produced it is broken"
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,6 +26,7 @@ class Positions:
     states: Int16Array  # [many, words], see game/rules/array_layout.py
     rows: IntArray  # [k] indices into `states`; may repeat
     legal: RaggedIds  # k ascending lists of action ids
+    threads: int = 1  # that an evaluator may use
 
     def __len__(self) -> int:
         return len(self.rows)
@@ -42,6 +45,18 @@ class Evaluator(Protocol):
 
     def evaluate(self, positions: Positions) -> Evaluation:
         """Return policy logits and win probabilities of the positions."""
+
+
+def check_evaluation(evaluation: Evaluation, legal: RaggedIds, players: int) -> None:
+    """Raise InvalidArgumentError unless an evaluation is finite, and fits positions with these legal ids."""
+    expected_shapes = (len(legal.ids),), (len(legal.offsets) - 1, players)
+    shapes = evaluation.logits.shape, evaluation.values.shape
+    if shapes != expected_shapes:
+        raise InvalidArgumentError(
+            f"the evaluator returned policy and value arrays with shapes {shapes}; expected {expected_shapes}"
+        )
+    if not (np.isfinite(evaluation.logits).all() and np.isfinite(evaluation.values).all()):
+        raise InvalidArgumentError(NOT_FINITE)
 
 
 def runs_on_gpu(evaluator: Evaluator) -> bool:

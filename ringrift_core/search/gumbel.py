@@ -16,16 +16,11 @@ from ringrift_core.game.batch import Int16Array, IntArray, RaggedIds, Uint16Arra
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
 from ringrift_core.game.state_vector import state_length
-from ringrift_core.search.batched_search import (
-    NUMBER_MAX,
-    BatchedSearch,
-    RootResults,
-    SearchCounters,
-    allocate_cache,
-)
+from ringrift_core.search.allocation import Allocate, Shapes, allocate_cache, as_kernel_args, count_decisions_max
+from ringrift_core.search.batched_search import NUMBER_MAX, BatchedSearch, RootResults, SearchCounters
 from ringrift_core.search.evaluator import Float32Array
 from ringrift_core.search.kernels import tree_arrays as tree
-from ringrift_core.search.kernels import tree_simulations
+from ringrift_core.search.kernels import tree_results, tree_simulations
 from ringrift_core.search.kernels.tree_candidates import KEPT_SHARE
 from ringrift_core.search.principal_variation import RootBranch, extract_branches
 from ringrift_core.search.settings import GumbelSettings
@@ -46,17 +41,9 @@ class GumbelSearch(BatchedSearch):
         self._leaves_max = settings.considered if parallel_leaves else 1
         super().__init__(board, players, slots, slots * self._leaves_max, tree.SLOT_COLUMNS)
         self.settings = settings
-        self._cache = allocate_cache(settings.cache_entries, settings.cache_entries * CACHE_LOGITS_PER_ENTRY)
         self._seeds = np.ones(slots, np.int64)
-        self._fixed_arrays: dict[str, npt.NDArray[Any]] = {
-            "slot": self._slot,
-            "seeds": self._seeds,
-            "counters": self._counters,
-            "logits": np.zeros(board.actions.size, np.float32),
-            "priors": np.zeros(board.actions.size, np.float32),
-            "scores": np.zeros(board.actions.size, np.float32),
-        }
-        self._choices = 0  # how many choices each slot can hold
+        self._fixed_arrays = allocate_tree_workspace(board, settings.cache_entries, np.zeros)
+        self._fixed_arrays.update(slot=self._slot, seeds=self._seeds, counters=self._counters)
         self._decisions = 0  # how many root decisions each slot can hold
         self._grow_trees(nodes=1, decisions=1)
 
@@ -93,11 +80,11 @@ class GumbelSearch(BatchedSearch):
         surprise = np.zeros(count, np.float32)
         best = np.zeros(count, np.int64)
         drawn = np.zeros(count, np.int64)
-        arrays = (slots, offsets, target, visits, values, surprise, best, drawn)
-        tree_simulations.read_roots(self._tree, *(jit.as_kernel_arg(array) for array in arrays))
+        distinct = np.zeros(count, np.int64)
+        arrays = (slots, offsets, target, visits, values, surprise, best, drawn, distinct)
+        tree_results.read_roots(self._tree, *(jit.as_kernel_arg(array) for array in arrays))
 
         values = values[:, : self.players].copy()
-        distinct = self._count_distinct_positions(slots)
         return RootResults(
             legal=RaggedIds(ids, offsets),
             target=target,
@@ -143,15 +130,6 @@ class GumbelSearch(BatchedSearch):
         arrays = (self._pending_slots, self._pending_nodes, legal.offsets, legal.ids, logits, values)
         tree_simulations.feed(self._tree, *(jit.as_kernel_arg(array) for array in arrays))
 
-    def _count_distinct_positions(self, slots: IntArray) -> IntArray:
-        counts = self._slot[slots, tree.NODES]
-        keys = self._trees["keys"][slots, : counts.max(initial=1)]
-        # Unused rows get the root's hash, so that they add no distinct value.
-        keys = np.where(np.arange(keys.shape[1]) < counts[:, None], keys, keys[:, :1])
-        keys.sort(axis=1)
-        distinct: IntArray = 1 + (keys[:, 1:] != keys[:, :-1]).sum(1)
-        return distinct
-
     # ---- arrays ----
 
     def _grow_trees(self, nodes: int, decisions: int) -> None:
@@ -159,50 +137,65 @@ class GumbelSearch(BatchedSearch):
         if nodes <= self._nodes and decisions <= self._decisions:
             return
         nodes = max(nodes, self._nodes)
-
-        # A node keeps at most KEPT_SHARE choices for each simulation that follows its creation.
-        kept_max = KEPT_PER_CELL * self.board.cell_count
-        simulations_left = np.arange(nodes - 1)
-        root_choices = min(nodes, self.settings.considered)
-        choices = root_choices + int(np.minimum(KEPT_SHARE * simulations_left, kept_max).sum())
+        decisions = max(self._decisions, 1 << (decisions - 1).bit_length())  # the next power of two
+        shapes = tree_shapes(self.board, self.players, self.settings, nodes, decisions)
+        (choices,), _ = shapes["choice_ids"]
         if self.slots * choices >= NUMBER_MAX:
             raise InvalidArgumentError(
                 f"too many parallel searches ({self.slots}) for searches of this size; use fewer"
             )
 
-        if decisions > self._decisions:
-            self._decisions = 1 << (decisions - 1).bit_length()  # the next power of two
         self._nodes = nodes
-        self._choices = choices
-        shapes: dict[str, tuple[tuple[int, ...], Any]] = {
-            "states": ((nodes, state_length(self.board, self.players)), np.int16),
-            "node": ((nodes, tree.NODE_COLUMNS), np.int32),
-            "stat": ((nodes, tree.STAT_COLUMNS), np.float32),
-            "keys": ((nodes,), np.int64),
-            "rest": ((nodes,), np.float64),
-            "schedule": ((nodes,), np.int32),
-            "choice_ids": ((choices,), np.uint16),
-            "choice_scores": ((choices,), np.float32),
-            "root_ids": ((self._decisions,), np.uint16),
-            "root_priors": ((self._decisions,), np.float32),
-        }
+        self._decisions = decisions
         self._allocate_trees(shapes)
         self._bind_kernel_arrays()
 
     def _bind_kernel_arrays(self) -> None:
-        """Build the kernels' `Tree`, in which the nodes and choices of all slots lie along one axis."""
-        trees = self._trees
-        rows = {name: trees[name].reshape(-1, trees[name].shape[2]) for name in ("states", "node", "stat")}
-        flat = {name: trees[name].reshape(-1) for name in ("keys", "rest", "choice_ids", "choice_scores")}
-        arrays = trees | self._fixed_arrays | rows | flat
-        self._tree = tree.Tree(
-            **{name: jit.as_kernel_arg(array) for name, array in arrays.items()},
-            cache=self._cache,
-            nodes=self._nodes,
-            choices=self._choices,
-            kept_max=KEPT_PER_CELL * self.board.cell_count,
-            leaves_max=self._leaves_max,
-            visit_weight=float(self.settings.visit_weight),
-            value_weight=float(self.settings.value_weight),
-        )
-        self._states = rows["states"]
+        trees = assemble_tree(self.board, self.settings, self._trees | self._fixed_arrays, self._leaves_max)
+        self._tree = as_kernel_args(trees)
+        self._states = self._trees["states"].reshape(-1, self._states.shape[1])
+
+
+def tree_shapes(board: Board, players: int, settings: GumbelSettings, nodes: int, decisions: int) -> Shapes:
+    """The arrays that one slot needs for `nodes` nodes and a root with `decisions` decisions."""
+    # A node keeps at most KEPT_SHARE choices for each simulation that follows its creation.
+    simulations_left = np.arange(nodes - 1)
+    kept_choices = np.minimum(KEPT_SHARE * simulations_left, KEPT_PER_CELL * board.cell_count)
+    choices = min(nodes, settings.considered) + int(kept_choices.sum())
+    return {
+        "states": ((nodes, state_length(board, players)), np.int16),
+        "node": ((nodes, tree.NODE_COLUMNS), np.int32),
+        "stat": ((nodes, tree.STAT_COLUMNS), np.float32),
+        "keys": ((nodes,), np.int64),
+        "rest": ((nodes,), np.float64),
+        "schedule": ((nodes,), np.int32),
+        "table": ((2 * nodes,), np.int32),
+        "choice_ids": ((choices,), np.uint16),
+        "choice_scores": ((choices,), np.float32),
+        "root_ids": ((decisions,), np.uint16),
+        "root_priors": ((decisions,), np.float32),
+    }
+
+
+def allocate_tree_workspace(board: Board, cache_entries: int, allocate: Allocate) -> dict[str, Any]:
+    """Allocate the fields of `Tree` that its slots share."""
+    return {
+        "cache": allocate_cache(cache_entries, cache_entries * CACHE_LOGITS_PER_ENTRY, allocate),
+        "counters": allocate((tree.COUNTERS,), np.int64),
+        **{name: allocate((count_decisions_max(board),), np.float32) for name in ("logits", "priors", "scores")},
+    }
+
+
+def assemble_tree(board: Board, settings: GumbelSettings, arrays: Mapping[str, Any], leaves_max: int) -> tree.Tree:
+    """Build the kernels' `Tree` from arrays by slot. In it, the nodes and choices of all slots lie along one axis."""
+    rows = {name: arrays[name].reshape(-1, arrays[name].shape[2]) for name in ("states", "node", "stat")}
+    flat = {name: arrays[name].reshape(-1) for name in ("keys", "rest", "choice_ids", "choice_scores")}
+    return tree.Tree(
+        **{**arrays, **rows, **flat},
+        nodes=arrays["keys"].shape[1],
+        choices=arrays["choice_ids"].shape[1],
+        kept_max=KEPT_PER_CELL * board.cell_count,
+        leaves_max=leaves_max,
+        visit_weight=float(settings.visit_weight),
+        value_weight=float(settings.value_weight),
+    )

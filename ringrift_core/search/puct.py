@@ -5,8 +5,6 @@ evaluator or the solver. So a result never depends on earlier searches, and an a
 (docs/design/search.md).
 """
 
-from typing import Any
-
 import numpy as np
 import numpy.typing as npt
 
@@ -14,20 +12,22 @@ from ringrift_core.game.batch import Int16Array, IntArray, RaggedIds
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules import jit
-from ringrift_core.search.batched_search import BatchedSearch, RootResults, allocate_cache
+from ringrift_core.game.state_vector import state_length
+from ringrift_core.search.allocation import Allocate, Shapes, allocate_cache, as_kernel_args, count_decisions_max
+from ringrift_core.search.batched_search import BatchedSearch, RootResults
 from ringrift_core.search.evaluator import Float32Array
 from ringrift_core.search.kernels import graph_arrays as gr
 from ringrift_core.search.kernels import tree_arrays
 from ringrift_core.search.kernels.graph_leaves import PREFETCH_MAX, collect_leaves, feed_leaves
 from ringrift_core.search.kernels.graph_proofs import EFFORT_MAX, MID_TURN_FACTOR, CrossSlotArrays
 from ringrift_core.search.kernels.graph_results import read_results
+from ringrift_core.search.kernels.turn_solver import SolverArrays
 from ringrift_core.search.principal_variation import RootBranch
 from ringrift_core.search.settings import PuctSettings
 from ringrift_core.search.win_finder import allocate_solver
 
 DESCENTS_PER_SIMULATION = 8  # limits descents, since those that end at a proven result cost no simulation
 CHOICES_PER_CELL = 3  # room for a node's choices, on average: a cell has up to three placements
-DECISIONS_PER_CELL_MAX = 16  # in any position, one move and one capture can land on a cell from each direction
 CACHE_ENTRIES_PER_NODE = 16  # the cache is direct-mapped, and an entry is small without its logits
 CACHE_LOGITS_PER_CELL = 4  # cached logits per node and cell: enough for the searches of a whole round
 PREFETCH_SLOTS_MAX = 4  # a CPU prefetches only with so few running searches, where the overhead of a call dominates
@@ -49,8 +49,8 @@ class PuctSearch(BatchedSearch):
         batch_max = slots + PREFETCH_MAX * self._prefetch_slots_max
         super().__init__(board, players, slots, batch_max, gr.SLOT_COLUMNS)
         self.settings = settings
-        self._parameters = gr.PuctParameters(*(float(getattr(settings, name)) for name in gr.PuctParameters._fields))
-        self._solver = allocate_solver(board, players, EFFORT_MAX * MID_TURN_FACTOR)
+        self._parameters = to_parameters(settings)
+        self._solver = as_kernel_args(allocate_solver(board, players, EFFORT_MAX * MID_TURN_FACTOR))
         self._cached_nodes = 0
         self._grow_graphs(budget=0)
 
@@ -78,10 +78,10 @@ class PuctSearch(BatchedSearch):
         surprise = np.zeros(count, np.float32)
         best = np.zeros(count, np.int64)
         drawn = np.zeros(count, np.int64)
-        arrays = (slots, offsets, ids, target, visits, values, surprise, best, drawn)
+        distinct = np.zeros(count, np.int64)
+        arrays = (slots, offsets, ids, target, visits, values, surprise, best, drawn, distinct)
         read_results(self._graphs, self._parameters, *(jit.as_kernel_arg(array) for array in arrays))
 
-        distinct = self._slot[slots, tree_arrays.NODES].astype(np.int64) - gr.ROOT
         agent_values = values[:, : self.players].copy()
         return RootResults(RaggedIds(ids, offsets), target, agent_values, surprise, best, drawn, distinct, visits)
 
@@ -128,10 +128,8 @@ class PuctSearch(BatchedSearch):
     ) -> None:
         self._grow_graphs(int(budgets.max(initial=0)))
         self._trees["states"][slots, gr.ROOT] = states
-        rows = np.zeros((len(slots), gr.SLOT_COLUMNS), np.int32)
-        rows[:, gr.NODE_LIMIT], rows[:, gr.CHOICE_LIMIT], rows[:, gr.DESCENTS_LEFT] = self._size_limits(budgets)
-        rows[:, gr.SEED] = seeds
-        self._slot[slots] = rows
+        self._slot[slots] = initial_graph_slots(self.board, budgets)
+        self._slot[slots, gr.SEED] = seeds
 
     def _collect_leaves(self, slots: IntArray) -> int:
         running = slots[~self._is_finished(slots)]
@@ -143,51 +141,73 @@ class PuctSearch(BatchedSearch):
         arrays = (self._pending_slots, self._pending_nodes, self._pending_legal.offsets, logits, values)
         feed_leaves(self._graphs, self._shared.cache, self._parameters, *(jit.as_kernel_arg(array) for array in arrays))
 
-    def _size_limits(self, budgets: IntArray) -> tuple[IntArray, IntArray, IntArray]:
-        """Return the limits on nodes, choices and descents of searches with these budgets."""
-        nodes = gr.ROOT + 2 + budgets + budgets // 4  # verification may exceed the budget by a quarter
-        return nodes, nodes * CHOICES_PER_CELL * self.board.cell_count, DESCENTS_PER_SIMULATION * budgets
-
     def _grow_graphs(self, budget: int) -> None:
         """Grow each slot to hold a search with this budget."""
-        nodes, choices, edges = map(int, self._size_limits(np.array(budget)))
-        nodes += PREFETCH_MAX
+        shapes = graph_shapes(self.board, self.players, budget, spare_nodes=PREFETCH_MAX)
+        (nodes,), _ = shapes["path"]
         if nodes <= self._nodes:
             return
-        choices += DECISIONS_PER_CELL_MAX * self.board.cell_count  # room for the node that crosses the limit
-        words = self._states.shape[1]
-        self._allocate_trees(
-            {
-                "states": ((nodes, words), np.int16),
-                "node": ((nodes, gr.NODE_COLUMNS), np.int64),
-                "stat": ((nodes, gr.STAT_COLUMNS), np.float32),
-                "edge": ((edges, gr.EDGE_COLUMNS), np.int32),
-                "ids": ((choices,), np.uint16),
-                "priors": ((choices,), np.float32),
-                "table": ((2 * nodes,), np.int32),
-                "path": ((nodes,), np.int32),
-            }
-        )
+        self._allocate_trees(shapes)
         self._nodes = nodes
         self._bind_kernel_arrays()
-        self._grow_caches(min(max(self.slots * budget, CACHED_NODES_MIN), CACHED_NODES_MAX))
+        self._grow_caches(count_cached_nodes(self.slots, budget))
 
     def _bind_kernel_arrays(self) -> None:
         self._states = self._trees["states"].reshape(-1, self._states.shape[1])
-        arrays = {name: _kernel_arrays_by_slot(rows) for name, rows in self._trees.items()}
-        self._graphs = gr.AllSlotGraphs(_kernel_arrays_by_slot(self._slot), **arrays)
+        self._graphs = as_kernel_args(gr.AllSlotGraphs(self._slot, **self._trees))  # type: ignore[arg-type]
 
     def _grow_caches(self, nodes: int) -> None:
         """Replace the caches with empty ones for `nodes` nodes, if that at least doubles their size."""
         if nodes >= 2 * self._cached_nodes:
             self._cached_nodes = nodes
-            entries = nodes * CACHE_ENTRIES_PER_NODE
-            cache = allocate_cache(entries, nodes * CACHE_LOGITS_PER_CELL * self.board.cell_count)
-            verdicts = jit.as_kernel_arg(np.zeros(entries + 1, np.int64))
-            legal = jit.as_kernel_arg(self._out)
-            counters = jit.as_kernel_arg(self._counters)
-            self._shared = CrossSlotArrays(cache, verdicts, self._solver, legal, counters)
+            shared = allocate_shared(self.board, nodes, self._solver, np.zeros)
+            self._shared = as_kernel_args(shared)._replace(counters=jit.as_kernel_arg(self._counters))
 
 
-def _kernel_arrays_by_slot(array: npt.NDArray[Any]) -> Any:  # noqa: ANN401 - as jit.as_kernel_arg
-    return array if jit.COMPILED else [jit.as_kernel_arg(part) for part in array]
+def to_parameters(settings: PuctSettings) -> gr.PuctParameters:
+    """The settings as kernels take them."""
+    return gr.PuctParameters(*(float(getattr(settings, name)) for name in gr.PuctParameters._fields))
+
+
+def initial_graph_slots(board: Board, budgets: IntArray) -> npt.NDArray[np.int32]:
+    """Return the rows of `Graph.slot` for new searches, with the limits that follow from their budgets."""
+    rows = np.zeros((len(budgets), gr.SLOT_COLUMNS), np.int32)
+    nodes = gr.ROOT + 2 + budgets + budgets // 4  # verification may exceed the budget by a quarter
+    rows[:, gr.NODE_LIMIT] = nodes
+    rows[:, gr.CHOICE_LIMIT] = nodes * CHOICES_PER_CELL * board.cell_count
+    rows[:, gr.DESCENTS_LEFT] = DESCENTS_PER_SIMULATION * budgets
+    return rows
+
+
+def graph_shapes(board: Board, players: int, budget: int, spare_nodes: int) -> Shapes:
+    """The arrays that one slot needs for a search with this budget, except `Graph.slot`."""
+    limits = initial_graph_slots(board, np.array([budget]))[0].tolist()
+    nodes = limits[gr.NODE_LIMIT] + spare_nodes
+    choices = limits[gr.CHOICE_LIMIT] + count_decisions_max(board)  # room for the node that crosses the limit
+    return {
+        "states": ((nodes, state_length(board, players)), np.int16),
+        "node": ((nodes, gr.NODE_COLUMNS), np.int64),
+        "stat": ((nodes, gr.STAT_COLUMNS), np.float32),
+        "edge": ((limits[gr.DESCENTS_LEFT], gr.EDGE_COLUMNS), np.int32),
+        "ids": ((choices,), np.uint16),
+        "priors": ((choices,), np.float32),
+        "table": ((2 * nodes,), np.int32),
+        "path": ((nodes,), np.int32),
+    }
+
+
+def count_cached_nodes(slots: int, budget: int) -> int:
+    """The number of nodes for which slots that share their caches should have space."""
+    return min(max(slots * budget, CACHED_NODES_MIN), CACHED_NODES_MAX)
+
+
+def allocate_shared(board: Board, nodes: int, solver: SolverArrays, allocate: Allocate) -> CrossSlotArrays:
+    """Allocate what slots share, with caches for `nodes` nodes."""
+    entries = nodes * CACHE_ENTRIES_PER_NODE
+    return CrossSlotArrays(
+        cache=allocate_cache(entries, nodes * CACHE_LOGITS_PER_CELL * board.cell_count, allocate),
+        verdicts=allocate((entries + 1,), np.int64),
+        solver=solver,
+        legal=allocate((count_decisions_max(board),), np.uint16),
+        counters=allocate((tree_arrays.COUNTERS,), np.int64),
+    )

@@ -18,6 +18,7 @@ from ringrift_core.game.batch import Int16Array, IntArray
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import jit
 from ringrift_core.game.state_vector import scratch_length, state_length
+from ringrift_core.search.allocation import Allocate, as_kernel_args, count_decisions_max
 from ringrift_core.search.gumbel import RootResults
 from ringrift_core.search.kernels import bitboard, solver_claims, solver_frames
 from ringrift_core.search.kernels.turn_solver import WIN, SolverArrays, solve_turns
@@ -60,28 +61,32 @@ def can_win_this_turn(
     return wins
 
 
-def allocate_solver(board: Board, players: int, effort_max: int) -> SolverArrays:
-    """Allocate the arrays that one thread needs to solve positions with up to this effort."""
-    frames = effort_max + solver_claims.PENDING_MAX + 1
-    arrays: dict[str, npt.NDArray[np.integer]] = {
-        "tables": _build_bitboard_tables(board).copy(),
-        "frames": np.zeros(solver_frames.QUEUE + frames * solver_frames.FRAME_WORDS_MAX, np.int64),
-        "path": np.empty((DEPTH_MAX, state_length(board, players)), np.int16),
-        "lists": np.empty((DEPTH_MAX, board.actions.size), np.uint16),
-        "untried": np.empty(DEPTH_MAX, np.int64),
-        "scratch": np.zeros(scratch_length(board), np.int16),
-    }
-    return SolverArrays(**{name: jit.as_kernel_arg(array) for name, array in arrays.items()})
+def allocate_solver(board: Board, players: int, effort_max: int, allocate: Allocate = np.zeros) -> SolverArrays:
+    """Allocate the arrays that one thread needs to solve positions with up to this effort.
+
+    The tables are always in main memory. Threads may share them.
+    """
+    uses_bitboards = effort_max > 0 and board.cell_count <= bitboard.CELLS
+    frames = effort_max + solver_claims.PENDING_MAX + 1 if uses_bitboards else 0
+    depth = DEPTH_MAX if effort_max > 0 else 0
+    return SolverArrays(
+        tables=jit.as_kernel_arg(_build_bitboard_tables(board).copy()),
+        frames=allocate((solver_frames.QUEUE + frames * solver_frames.FRAME_WORDS_MAX,), np.int64),
+        path=allocate((depth, state_length(board, players)), np.int16),
+        lists=allocate((depth, count_decisions_max(board)), np.uint16),
+        untried=allocate((depth,), np.int64),
+        scratch=allocate((scratch_length(board),), np.int16),
+    )
 
 
 def get_thread_solver(board: Board, players: int, effort: int) -> SolverArrays:
     """Return this thread's arrays for a game; allocating them takes longer than solving most positions."""
     if effort > KEPT_EFFORT_MAX:
-        return allocate_solver(board, players, effort)
+        return as_kernel_args(allocate_solver(board, players, effort))
     solvers: dict[str, SolverArrays] = vars(_thread_solvers)
     key = f"{board.board_type} {players}"
     if key not in solvers:
-        solvers[key] = allocate_solver(board, players, KEPT_EFFORT_MAX)
+        solvers[key] = as_kernel_args(allocate_solver(board, players, KEPT_EFFORT_MAX))
     return solvers[key]
 
 

@@ -7,13 +7,14 @@ have yet to take their share of its throughput.
 """
 
 from collections.abc import Callable
+from dataclasses import replace
 
 import numpy as np
 import psutil
 
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.selfplay.game_loop import SelfplaySettings
+from ringrift_core.selfplay.slots.settings import SelfplaySettings
 
 GAME_S = 900.0  # the longest that a game should take on average
 GAMES_MIN = 64  # fewer games leave a GPU idle
@@ -96,8 +97,18 @@ class ConcurrentGameLimit:
 
 
 def positions_per_game(key: ConfigKey, settings: SelfplaySettings) -> float:
-    """Estimate how many positions are evaluated in one game, from the length of random games."""
+    """Estimate how many positions are evaluated in one game."""
+    mean_simulations = settings.full_share * settings.sims + (1 - settings.full_share) * settings.cheap_sims
+    return decisions_per_game(key) * (1 + mean_simulations)
+
+
+def spread_over_stages(key: ConfigKey, settings: SelfplaySettings) -> SelfplaySettings:
+    """Lengthen the random openings, so that a short measurement has games at all stages, as a long run does."""
+    return replace(settings, opening_max=int(decisions_per_game(key)))
+
+
+def decisions_per_game(key: ConfigKey) -> float:
+    """Estimate how many decisions a game has, from the length of random games."""
     batch = GameBatch.start(key, RANDOM_GAMES)
     batch.play_random(np.arange(1, RANDOM_GAMES + 1))
-    mean_simulations = settings.full_share * settings.sims + (1 - settings.full_share) * settings.cheap_sims
-    return float(DECISION_SHARE * batch.plies.mean() * (1 + mean_simulations))
+    return float(DECISION_SHARE * batch.plies.mean())

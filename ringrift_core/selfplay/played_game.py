@@ -10,15 +10,14 @@ from ringrift_core.errors import InvariantError
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.state_vector import END_REASONS
+from ringrift_core.selfplay.kernels.replay import EXPLORED, FULL, OPENING
+
+__all__ = ["EXPLORED", "FULL", "OPENING", "GameEnding", "PlayedGame"]
 
 Uint8Array = npt.NDArray[np.uint8]
 Uint16Array = npt.NDArray[np.uint16]
 Float32Array = npt.NDArray[np.float32]
 
-# flags of a choice
-FULL = 1  # fully searched: the choice has a policy target
-OPENING = 2  # a random decision of the opening
-EXPLORED = 4  # sampled from the search's policy, and not the best decision
 FLAGS = FULL | OPENING | EXPLORED
 
 CHOICES_MAX = 1 << 16  # the most choices that one game may have

@@ -33,6 +33,7 @@ Float16Array = npt.NDArray[np.float16]
 
 UNPACKED_BYTES_MAX = 1 << 30  # limit for all arrays together; 2,000 games on the largest board need a quarter
 DEFLATE_LEVEL = 6
+FASTEST_LEVEL = 1  # a third of the time, for 14 % more bytes
 FIRST_DATE = (1980, 1, 1, 0, 0, 0)  # the earliest date of a zip file; always the same, for equal bytes
 ZIP_SYSTEM_UNIX = 3  # recorded as the creating system on every platform, for equal bytes
 SCALE = 255  # quantised value of the largest entry in a policy target
@@ -41,6 +42,35 @@ ZIP_ERRORS = (  # what the standard library raises on damaged zip files
     *(zipfile.BadZipFile, zlib.error, OSError, EOFError, NotImplementedError, RuntimeError),
     *(ValueError, KeyError, IndexError, OverflowError, struct.error),
 )
+
+
+@dataclass(frozen=True, slots=True)
+class SearchResults:
+    """What the searches of F samples have found, before a shard rounds it."""
+
+    policy_counts: Uint16Array  # [F] number of legal decisions
+    targets: Float32Array  # [P] policy targets, end to end
+    root_values: Float32Array  # [F, players]
+    surprise: Float32Array  # [F]
+
+    @staticmethod
+    def from_columns(columns: "ShardColumns") -> "SearchResults":
+        """Undo `round_to_columns`, as far as that is possible."""
+        return SearchResults(
+            policy_counts=columns.policy_counts,
+            targets=dequantize_policy(columns.policy, counts_to_offsets(columns.policy_counts)),
+            root_values=columns.root_values.astype(np.float32),
+            surprise=columns.surprise.astype(np.float32),
+        )
+
+    def round_to_columns(self) -> dict[str, Any]:
+        """Return the fields of `ShardColumns` that hold these results."""
+        return {
+            "policy_counts": self.policy_counts,
+            "policy": quantize_policy(self.targets, counts_to_offsets(self.policy_counts)),
+            "root_values": self.root_values.clip(0, 1).astype(np.float16),
+            "surprise": self.surprise.clip(0).astype(np.float16),
+        }
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,15 +100,18 @@ class ShardColumns:
     def from_games(games: Sequence[PlayedGame]) -> "ShardColumns":
         """Pack games into columns. They must have passed `check_record_consistency`."""
         policy_targets = [target for game in games for target in game.targets]
+        results = SearchResults(
+            policy_counts=np.array([len(target) for target in policy_targets], np.uint16),
+            targets=np.concatenate([np.zeros(0, np.float32), *policy_targets]),
+            root_values=np.concatenate([game.root_values for game in games]),
+            surprise=np.concatenate([game.surprise for game in games]),
+        )
         endings = [game.ending for game in games]
         return ShardColumns(
             counts=np.array([len(game.choices) for game in games], np.uint32),
             choices=np.concatenate([game.choices for game in games]),
             flags=np.concatenate([game.flags for game in games]),
-            policy_counts=np.array([len(target) for target in policy_targets], np.uint16),
-            policy=np.concatenate([np.zeros(0, np.uint8), *map(quantize_policy, policy_targets)]),
-            root_values=np.concatenate([game.root_values for game in games]).clip(0, 1).astype(np.float16),
-            surprise=np.concatenate([game.surprise for game in games]).clip(0).astype(np.float16),
+            **results.round_to_columns(),
             players=np.array([game.players for game in games], np.uint16),
             seeds=np.array([game.seed for game in games], np.uint64),
             numbers=np.array([game.number for game in games], np.int64),
@@ -98,15 +131,29 @@ class ShardColumns:
     def slice_games(self, first: int, last: int) -> "ShardColumns":
         """Return the columns of the games first .. last - 1."""
         choices = slice(*counts_to_offsets(self.counts)[[first, last]])
-        samples_before_choice = np.concatenate([[0], np.cumsum((self.flags & FULL) != 0)])
-        samples = slice(*samples_before_choice[[choices.start, choices.stop]])
+        samples = slice(*self.sample_offsets()[[first, last]])
         entries = slice(*counts_to_offsets(self.policy_counts)[[samples.start, samples.stop]])
+        return self._index_columns(slice(first, last), choices, samples, entries)
 
+    def select_games(self, is_selected: npt.NDArray[np.bool_]) -> "ShardColumns":
+        """Return the columns of some games."""
+        choices = np.repeat(is_selected, self.counts)
+        samples = np.repeat(is_selected, np.diff(self.sample_offsets()))
+        return self._index_columns(is_selected, choices, samples, np.repeat(samples, self.policy_counts))
+
+    def _index_columns[Index: (slice, npt.NDArray[np.bool_])](
+        self, games: Index, choices: Index, samples: Index, entries: Index
+    ) -> "ShardColumns":
         # Most columns have one entry per game. The others are indexed by choice, sample or policy entry.
-        slices = {column.name: slice(first, last) for column in fields(ShardColumns)}
-        slices.update(choices=choices, flags=choices, policy=entries)
-        slices.update(policy_counts=samples, root_values=samples, surprise=samples)
-        return ShardColumns(**{name: getattr(self, name)[rows] for name, rows in slices.items()})
+        indices = {column.name: games for column in fields(ShardColumns)}
+        indices.update(choices=choices, flags=choices, policy=entries)
+        indices.update(policy_counts=samples, root_values=samples, surprise=samples)
+        return ShardColumns(**{name: getattr(self, name)[index] for name, index in indices.items()})
+
+    def sample_offsets(self) -> IntArray:
+        """The index of each game's first sample, and the number of all samples, [G + 1]."""
+        offsets: IntArray = counts_to_offsets(self.flags & np.uint8(FULL))[counts_to_offsets(self.counts)]
+        return offsets
 
     def count_totals(self) -> ShardCounts:
         """The number of games, plies, decisions and samples."""
@@ -148,9 +195,10 @@ class ShardColumns:
         return columns
 
 
-def quantize_policy(target: Float32Array) -> Uint8Array:
-    """Store a policy target in 8 bits per entry: square roots, scaled so that the largest is 255."""
-    roots: Uint8Array = np.rint(np.sqrt(target / target.max()) * SCALE).astype(np.uint8)
+def quantize_policy(targets: Float32Array, offsets: IntArray) -> Uint8Array:
+    """Store policy targets in 8 bits per entry: square roots, scaled so that the largest of each target is 255."""
+    largest = np.repeat(np.maximum.reduceat(targets, offsets[:-1]), np.diff(offsets))
+    roots: Uint8Array = np.rint(np.sqrt(targets / largest) * SCALE).astype(np.uint8)
     return roots
 
 

@@ -19,7 +19,7 @@ from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.selfplay import shard_manifest
 from ringrift_core.selfplay.played_game import PlayedGame, check_record_consistency
 from ringrift_core.selfplay.samples import Samples, build_samples
-from ringrift_core.selfplay.shard_arrays import ShardColumns
+from ringrift_core.selfplay.shard_arrays import DEFLATE_LEVEL, ShardColumns
 from ringrift_core.selfplay.shard_errors import ShardError, ShardFault
 from ringrift_core.selfplay.shard_replay import ShardReplayer
 from ringrift_core.storage import fsync_folder, make_folder, read_bounded, write_atomic
@@ -84,15 +84,18 @@ def write_shard(folder: Path, games: Sequence[PlayedGame], head: shard_manifest.
     for game in games:
         check_record_consistency(game, head.config_key, len(head.players))
 
-    # Replay before writing, so that a faulty shard never reaches other nodes.
     columns = ShardColumns.from_games(games)
-    try:
-        ShardReplayer(head.config_key, columns, swap=head.swap).check_all_games()
-    except StorageError as error:
-        raise InvariantError(f"not written: {error}") from error
-
+    require_replay(columns, head)
     takeovers = tuple(game.takeover for game in games if game.takeover is not None)
     return write_shard_columns(folder, columns, head, takeovers=takeovers if len(takeovers) == len(games) else None)
+
+
+def require_replay(columns: ShardColumns, header: shard_manifest.ShardHeader) -> None:
+    """Raise InvariantError unless new games replay, so that a faulty shard never reaches other nodes."""
+    try:
+        ShardReplayer(header.config_key, columns, swap=header.swap).check_all_games()
+    except StorageError as error:
+        raise InvariantError(f"not written: {error}") from error
 
 
 def write_shard_columns(
@@ -101,12 +104,13 @@ def write_shard_columns(
     header: shard_manifest.ShardHeader,
     parts: tuple[shard_manifest.MergedSourceShard, ...] = (),
     takeovers: tuple[int, ...] | None = None,
+    level: int = DEFLATE_LEVEL,
 ) -> Path:
     """Write columns as a shard without checking them, and return the path of its `.npz`.
 
-    For a merged shard, `parts` lists the shards that it was merged from.
+    For a merged shard, `parts` lists the shards that it was merged from. `level` is that of the compression.
     """
-    content = columns.to_npz()
+    content = columns.to_npz(level)
     blob = BlobRef.from_bytes(content)
     manifest = shard_manifest.ShardManifest(blob, header, RULES_DIGEST, columns.count_totals(), parts, takeovers)
     manifest_json = manifest.to_json()

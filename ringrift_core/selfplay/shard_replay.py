@@ -40,14 +40,15 @@ class ReplayedStates:
 class ShardReplayer:
     """Replays the games of one shard."""
 
-    def __init__(self, key: ConfigKey, columns: ShardColumns, *, swap: bool) -> None:
+    def __init__(self, key: ConfigKey, columns: ShardColumns, *, swap: bool, are_finished: bool = True) -> None:
+        """Unless the games `are_finished`, their recorded endings are ignored."""
+        self._are_finished = are_finished
         game = Game.start(key, swap=swap)
         self.board: Board = game.board
         self.seats = key.players
         self.columns = columns
         self.choice_offsets = counts_to_offsets(columns.counts)
-        has_target = (columns.flags & kernels.FULL_FLAG) != 0
-        self.sample_offsets: IntArray = np.concatenate([[0], np.cumsum(has_target)])[self.choice_offsets]
+        self.sample_offsets = columns.sample_offsets()
         self.id_offsets = counts_to_offsets(columns.policy_counts)
         self._start: StateVector = game.row
 
@@ -94,25 +95,33 @@ class ShardReplayer:
         self._check_endings(first, endings, problems)
         return replayed
 
-    def check_all_games(self) -> None:
-        """Replay every game, a few at a time. Raises StorageError for the first one that differs from its record."""
+    def check_all_games(self) -> Int16Array:
+        """Replay every game, a few at a time, and return the last states.
+
+        Raises StorageError for the first game that differs from its record.
+        """
+        last_states = []
         games = len(self.columns.counts)
         first = 0
         while first < games:
             # Take as many whole games as fit within CHUNK_SAMPLES and CHUNK_GAMES, but at least one.
             fitting = int(np.searchsorted(self.sample_offsets, self.sample_offsets[first] + CHUNK_SAMPLES, "right")) - 1
             last = min(max(first + 1, fitting), first + CHUNK_GAMES, games)
-            self.replay(first, last)
+            last_states.append(self.replay(first, last).finals)
             first = last
+        return np.concatenate(last_states)
 
     def _check_endings(self, first: int, endings: IntArray, problems: IntArray) -> None:
         """Raise StorageError if a replay stopped early or ended differently from its record."""
-        failed_games = np.flatnonzero(problems[:, 0])
+        accepted = [kernels.NO_PROBLEM] if self._are_finished else [kernels.NO_PROBLEM, kernels.UNFINISHED]
+        failed_games = np.flatnonzero(~np.isin(problems[:, 0], accepted))
         if len(failed_games):
             problem, choice = problems[failed_games[0]].tolist()
             raise StorageError(
                 f"game {first + failed_games[0]} does not replay at choice {choice}: {PROBLEMS[problem]}"
             )
+        if not self._are_finished:
+            return
 
         columns = self.columns
         games = slice(first, first + len(endings))

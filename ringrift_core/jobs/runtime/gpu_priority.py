@@ -130,8 +130,8 @@ class SelfplayPauser:
         """A monotonic clock, in seconds, that does not advance during pauses."""
         return monotonic() - self._paused_s
 
-    def iter_ticks_with_pauses[Item](self, ticks: Iterable[list[Item]]) -> Iterator[list[Item]]:
-        """Yield the games of each tick, and empty ticks in a pause, so that the job still reports and can stop."""
+    def iter_ticks_with_pauses[Item](self, ticks: Iterable[Item]) -> Iterator[Item | None]:
+        """Yield the games of each tick, and None in a pause, so that the job still reports and can stop."""
         with _claim_selfplay_slot() as slot:
             for games in ticks:
                 self.is_paused = False
@@ -140,7 +140,7 @@ class SelfplayPauser:
                     self.is_paused = True
                     started = monotonic()
                     sleep(POLL_S)
-                    yield []
+                    yield None
                     self._paused_s += monotonic() - started
 
 

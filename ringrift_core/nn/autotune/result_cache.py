@@ -70,14 +70,15 @@ def load_or_measure(
     clock: Callable[[], float] = wall_clock,
     *,
     meanwhile: TunedSettings | None = None,
+    waits: bool = False,
 ) -> TunedSettings:
     """Return the cached settings for `key`. If none are valid, call `measure` and cache its result.
 
     Only one process at a time measures a device. The others use the last entry even if it is no longer valid, or wait
     for the first one. Where nothing can be written every process measures.
 
-    If `meanwhile` is given, it is returned instead of waiting. It is also cached before measuring, so that it remains
-    if the measurement kills the process.
+    If `meanwhile` is given, it is cached before measuring, so that it remains if the measurement kills the process. It
+    is also returned instead of waiting, unless the caller `waits`.
     """
     folder = cache_dir() / "tuning"
     path = folder / f"{short_digest(key)}.json"
@@ -87,9 +88,10 @@ def load_or_measure(
         while True:
             has_lock = _try_lock(lock)
             entry = _read_entry(path, key)  # after taking the lock, or the result of its last owner would be missed
-            if entry is not None and (not has_lock or entry.is_unexpired(clock())):
+            is_pending = waits and not has_lock and entry is not None and entry.choice == meanwhile
+            if entry is not None and not is_pending and (not has_lock or entry.is_unexpired(clock())):
                 return entry.choice
-            if meanwhile is not None and not has_lock:
+            if meanwhile is not None and not has_lock and not waits:
                 return meanwhile
             if has_lock or monotonic() - started > WAIT_S:
                 break

@@ -1,11 +1,11 @@
 """GpuNet: runs a net on a GPU.
 
-It is the only place that computes evaluations there. `NetEvaluator` looks the class up in this module at each use, so a
-test on a machine without a GPU can replace it: by a class with the same constructor, `__call__` and `computed_on`.
-`load_weights` and `compile_failed` are optional in such a class.
+`NetEvaluator` looks the class up in this module at each use, so a test on a machine without a GPU can replace it: by a
+class with the same constructor, `__call__` and `computed_on`. `load_weights` and `compile_failed` are optional in such
+a class.
 
-Nothing in RingRift creates a CUDA stream. PyTorch reuses freed GPU memory only on the stream that allocated it, so each
-further stream would hold a cache of its own.
+It creates no CUDA stream. PyTorch reuses freed GPU memory only on the stream that allocated it, so each further stream
+would hold a cache of its own.
 
 A copy is asynchronous only from or to pinned memory. PyTorch reuses a pinned block only after the copies from it are
 done, so a sent block needs no further reference. A result may be read only after the stream has finished its copy.
@@ -22,7 +22,7 @@ from torch import Tensor
 
 from ringrift_core.nn.backends.compiled_trunk import CompiledTrunk
 from ringrift_core.nn.backends.gpu_transfer import pack_arrays, tensor_device_name, unpack_tensors
-from ringrift_core.nn.net import Net, NetInputs
+from ringrift_core.nn.net import Net, NetInputs, TrunkFn
 
 NetResult = tuple[npt.NDArray[np.float32], npt.NDArray[np.float32]]
 
@@ -37,8 +37,9 @@ class GpuNet:
         self._pinned = device.type == "cuda"
         self._module: Any = torch.get_device_module(device)
         # Use the memory format of the inputs, or each convolution would convert its weights.
-        self._net: Net = deepcopy(net).to(device, dtype).freeze().to(memory_format=torch.channels_last)
-        self._trunk = CompiledTrunk(self._net) if compiled else None
+        self.net: Net = deepcopy(net).to(device, dtype).freeze().to(memory_format=torch.channels_last)
+        self._trunk = CompiledTrunk(self.net) if compiled else None
+        self.trunk: TrunkFn = self._trunk or self.net.trunk
         self._stream = self._module.current_stream(device)
         self._fetched = self._module.Event(blocking=True)  # the waiting thread sleeps and leaves its core to others
 
@@ -50,8 +51,8 @@ class GpuNet:
     def load_weights(self, net: Net) -> None:
         """Copy in the weights of a net of the same game and size; a compiled trunk reads the same tensors."""
         with self._module.stream(self._stream):
-            self._net.load_state_dict(net.state_dict())
-            self._net.freeze()
+            self.net.load_state_dict(net.state_dict())
+            self.net.freeze()
 
     def __call__(self, arrays: Mapping[str, npt.NDArray[Any]]) -> NetResult:
         """Evaluate the arrays of `PositionEncoder.encode`.
@@ -60,7 +61,7 @@ class GpuNet:
         torch.OutOfMemoryError when the batch does not fit into the GPU's memory.
         """
         with torch.inference_mode(), self._module.stream(self._stream):
-            outputs = self._net(self._copy_to_gpu(arrays), trunk=self._trunk)
+            outputs = self.net(self._copy_to_gpu(arrays), trunk=self.trunk)
             result = outputs.logits, torch.softmax(outputs.win, 1)
             self.computed_on = self.computed_on or tensor_device_name(result[0])
             return self._copy_to_host(*result)

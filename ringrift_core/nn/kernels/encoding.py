@@ -4,20 +4,41 @@ A LINE or REGION id names only one cell of its line or region. The net scores it
 *members*, so that the naming cell does not matter.
 """
 
+from collections.abc import Sequence
+
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
 from ringrift_core.game.rules.marker_lines import marker_run_length, next_cell_on_axis
 from ringrift_core.game.rules.observation import observe_cells, observe_globals
 from ringrift_core.game.rules.recovery import line_after_slide
 from ringrift_core.game.rules.territory import queue_region_cells
+from ringrift_core.nn.tactics.kernels.features import RAW_FIELDS, write_tactical_fields
 
 
-@entry("g states longs bytes states")
-def observe_states(geometry: Table, states: Rows, rows: Words, cells: Rows, values: Rows) -> None:
-    """Write the cell fields [k, fields * cells] and the global fields [k, fields] of each row, on one thread."""
-    for i in range(len(rows)):
-        observe_cells(geometry, states[rows[i]], cells[i])
-        observe_globals(states[rows[i]], values[i])
+@entry("int int g states longs longs_blocks longs_blocks bytes states")
+def observe_states(
+    first: int,
+    last: int,
+    geometry: Table,
+    states: Rows,
+    rows: Words,
+    views: Sequence[Rows],
+    scratch: Sequence[Rows],
+    cells: Rows,
+    values: Rows,
+) -> None:
+    """Write the cell fields [k, fields * cells] and the global fields [k, fields] of rows[first:last].
+
+    Tactical fields are written if `cells` has space for them. Their `views` and `scratch` have one block for all
+    positions, or on a GPU one for each.
+    """
+    for i in range(first, last):
+        state = states[rows[i]]
+        observe_cells(geometry, state, cells[i])
+        observe_globals(state, values[i])
+        if len(cells[i]) > RAW_FIELDS * geometry[at.CELLS]:
+            block = i % len(views)
+            write_tactical_fields(geometry, state, views[block], scratch[block], cells[i])
 
 
 @kernel

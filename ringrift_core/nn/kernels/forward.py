@@ -15,11 +15,10 @@ from ringrift_core.nn.kernels.arrays import (
 )
 from ringrift_core.nn.kernels.float_matmul import LANES
 from ringrift_core.nn.kernels.int8_trunk import pool_int8_features, run_int8_trunk
+from ringrift_core.nn.kernels.policy_logits import read_logit
 from ringrift_core.nn.kernels.simd_rows import copy_row, transpose
 from ringrift_core.nn.kernels.trunk import add_matmul, embed_cell, mean_max_pool, relu, run_residual_block
 
-VECTOR = 16  # length of the source and landing vectors of RAY ids
-SCALE = 0.25  # 1 / sqrt(VECTOR), which scales the dot product of the two vectors
 ALL_LANES = -1  # in place of a position's lane: its cells are spread over the lanes
 
 
@@ -64,18 +63,9 @@ def action_logit(policy: PolicyHeadArrays, scratch: Scratch, lane: int, action: 
     """Return the logit of an id that is not a line or a region."""
     lookup = policy.ids[action]
     source_row, source_lane = locate_planes(scratch, lane, lookup[arrays.CELL])
-    source = scratch.planes[source_row]
-    plane = lookup[arrays.PLANE]
-    if lookup[arrays.LANDING] == arrays.NONE:
-        return source[plane * LANES + source_lane]
-
-    # A RAY id scores the dot product of a vector of its source with a vector of its landing cell.
-    landing_row, landing_lane = locate_planes(scratch, lane, lookup[arrays.LANDING])
-    landing = scratch.planes[landing_row]
-    product = 0.0
-    for i in range(plane, plane + VECTOR):
-        product += source[i * LANES + source_lane] * landing[(i + VECTOR) * LANES + landing_lane]
-    return policy.reach[lookup[arrays.BIAS]] + product * SCALE
+    landing_row, landing_lane = locate_planes(scratch, lane, max(0, lookup[arrays.LANDING]))
+    source = scratch.planes[source_row][source_lane:]
+    return read_logit(lookup, policy.reach, source, scratch.planes[landing_row][landing_lane:], LANES)
 
 
 @kernel

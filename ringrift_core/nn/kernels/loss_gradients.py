@@ -9,7 +9,8 @@ from ringrift_core.game.rules.jit import kernel
 from ringrift_core.nn.kernels import arrays
 from ringrift_core.nn.kernels.arrays import ONE, ZERO, FloatRows, Floats, PolicyHeadArrays, Scratch, Single
 from ringrift_core.nn.kernels.float_matmul import LANES
-from ringrift_core.nn.kernels.forward import SCALE, VECTOR, action_logit, mean_logit_over_cells
+from ringrift_core.nn.kernels.forward import action_logit, mean_logit_over_cells
+from ringrift_core.nn.kernels.policy_logits import SCALE, VECTOR
 from ringrift_core.nn.kernels.training_arrays import FINISH, OWNERSHIP, POLICY, SCORE, VALUE, HeadScratch, TrainingBatch
 
 

@@ -12,7 +12,7 @@ from ringrift_core.search.kernels.evaluation_cache import EvaluationCache, cache
 from ringrift_core.search.kernels.graph_arrays import ROOT, AllSlotGraphs, Graph, PuctParameters
 from ringrift_core.search.kernels.graph_proofs import CrossSlotArrays
 from ringrift_core.search.kernels.graph_simulations import apply_leaf_evaluation, play_next_choice, run_until_cache_miss
-from ringrift_core.search.kernels.tree_arrays import EVALUATED, EVALUATOR, NODES, WAITING, FloatRows, Floats
+from ringrift_core.search.kernels.tree_arrays import EVALUATED, EVALUATOR, NODES, UNLIMITED, WAITING, FloatRows, Floats
 from ringrift_core.search.kernels.tree_simulations import append_leaf
 
 PREFETCH_MAX = 8  # most prefetched positions per slot and batch; they lie in spare nodes after those in use
@@ -56,7 +56,7 @@ def collect_leaves(
     batch_size = 0
     for i in range(len(slots)):
         graph = gr.get_slot_graph(graphs, slots[i])
-        run_until_cache_miss(geometry, graph, shared, params)
+        run_until_cache_miss(geometry, graph, shared, params, UNLIMITED)
         if graph.slot[WAITING] == 0:
             continue
 
@@ -84,6 +84,18 @@ def collect_leaves(
     return batch_size
 
 
+@kernel
+def feed_graph_node(
+    graph: Graph, cache: EvaluationCache, params: PuctParameters, node: int, logits: Floats, values: Floats
+) -> None:
+    """Cache the evaluation of a node, and apply it if that is the waiting leaf and not a prefetched position."""
+    key = cache_key(graph.node[node][gr.HASH], graph.slot[EVALUATOR])
+    store_evaluation(cache, key, logits, 0, len(logits), values)
+    if node < graph.slot[NODES]:
+        graph.slot[WAITING] = 0
+        apply_leaf_evaluation(graph, params, logits, values)
+
+
 @entry("graphs cache parameters longs longs longs floats floats_rows")
 def feed_leaves(
     graphs: AllSlotGraphs,
@@ -100,8 +112,4 @@ def feed_leaves(
         graph = gr.get_slot_graph(graphs, slots[i])
         if graph.slot[WAITING] == 0:  # another search has begun here
             continue
-        key = cache_key(graph.node[nodes[i]][gr.HASH], graph.slot[EVALUATOR])
-        store_evaluation(cache, key, logits, offsets[i], offsets[i + 1] - offsets[i], values[i])
-        if nodes[i] < graph.slot[NODES]:  # the leaf itself; prefetched positions only go to the cache
-            graph.slot[WAITING] = 0
-            apply_leaf_evaluation(graph, params, logits[offsets[i] :], values[i])
+        feed_graph_node(graph, cache, params, nodes[i], logits[offsets[i] : offsets[i + 1]], values[i])

@@ -14,7 +14,7 @@ from ringrift_core.search.kernels.graph_arrays import (
     edge_statistics,
 )
 from ringrift_core.search.kernels.puct_formulas import select_final_edge, value_std_dev
-from ringrift_core.search.kernels.tree_arrays import AGENTS_MAX, FloatRows, Floats
+from ringrift_core.search.kernels.tree_arrays import AGENTS_MAX, NODES, FloatRows, Floats
 
 EXPONENT_MAX = 60.0  # keeps the weights within float32
 
@@ -108,7 +108,27 @@ def normalise_and_sample_target(graph: Graph, target: Floats) -> tuple[float, in
     return surprise, graph.ids[drawn_index]
 
 
-@entry("graphs parameters longs longs ids floats longs floats_rows floats longs longs")
+@kernel
+def read_graph_result(
+    graph: Graph, params: PuctParameters, target: Floats, visits: Words, values: Floats
+) -> tuple[float, int, int, int]:
+    """Write a finished root's target, visits and values. Return its surprise, best id, drawn id and distinct nodes.
+
+    `target` must be as long as the root's list of legal ids.
+    """
+    for i in range(len(target)):
+        visits[i] = 0
+    for agent in range(AGENTS_MAX):
+        values[agent] = 0.0
+    write_policy_target(graph, params, target, visits, values)
+    surprise, drawn = normalise_and_sample_target(graph, target)
+
+    edge = select_final_edge(graph, params, ROOT)
+    choice = gr.next_unexpanded_choice(graph, ROOT) if edge == at.NONE else graph.edge[edge][gr.CHOICE]
+    return surprise, graph.ids[choice], drawn, graph.slot[NODES] - ROOT
+
+
+@entry("graphs parameters longs longs ids floats longs floats_rows floats longs longs longs")
 def read_results(
     graphs: AllSlotGraphs,
     params: PuctParameters,
@@ -121,17 +141,14 @@ def read_results(
     surprise: Floats,
     best: Words,
     drawn: Words,
+    distinct: Words,
 ) -> None:
-    """Write the fields of `RootResults` for finished slots; `visits` and `values` must be zero before."""
+    """Write the fields of `RootResults` for finished slots."""
     for i in range(len(slots)):
         graph = gr.get_slot_graph(graphs, slots[i])
         first = offsets[i]
         end = offsets[i + 1]
         for j in range(end - first):
             ids[first + j] = graph.ids[j]
-        write_policy_target(graph, params, targets[first:end], visits[first:end], values[i])
-        surprise[i], drawn[i] = normalise_and_sample_target(graph, targets[first:end])
-
-        edge = select_final_edge(graph, params, ROOT)
-        choice = gr.next_unexpanded_choice(graph, ROOT) if edge == at.NONE else graph.edge[edge][gr.CHOICE]
-        best[i] = graph.ids[choice]
+        result = read_graph_result(graph, params, targets[first:end], visits[first:end], values[i])
+        surprise[i], best[i], drawn[i], distinct[i] = result

@@ -196,10 +196,13 @@ def search_to_next_leaf(geometry: Table, graph: Graph, shared: CrossSlotArrays, 
 
 
 @kernel
-def run_until_cache_miss(geometry: Table, graph: Graph, shared: CrossSlotArrays, params: PuctParameters) -> None:
-    """Search until the newest node needs an evaluation that the cache lacks, or the search is over."""
+def run_until_cache_miss(
+    geometry: Table, graph: Graph, shared: CrossSlotArrays, params: PuctParameters, steps: int
+) -> None:
+    """Search until the newest node needs an evaluation that the cache lacks, the search is over, or `steps` leaves."""
     cache = shared.cache
-    while graph.slot[tree_arrays.WAITING] == 0 and graph.slot[gr.IS_FINISHED] == 0:
+    while steps > 0 and graph.slot[tree_arrays.WAITING] == 0 and graph.slot[gr.IS_FINISHED] == 0:
+        steps -= 1
         node = search_to_next_leaf(geometry, graph, shared, params)
         if node == at.NONE:
             graph.slot[gr.IS_FINISHED] = 1

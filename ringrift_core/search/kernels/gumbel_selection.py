@@ -124,7 +124,8 @@ def select_interior_child(trees: Tree, slot: int, node: int) -> int:
     unvisited_factor = math.exp(q_weight * (mixed_value - q_max))
     total = 0.0
     if trees.node[node][tree.EXPANDED] < trees.node[node][tree.COUNT]:
-        total = trees.rest[node] * unvisited_factor
+        # In float32, rounding can take the rest to zero or below.
+        total = max(trees.rest[node], tree_candidates.PRIOR_MIN / 2) * unvisited_factor
     next_child = trees.node[node][tree.CHILD]
     while next_child != at.NONE:
         total += improved_policy_weight(trees, root + next_child, agent, q_max, q_weight)
@@ -201,8 +202,8 @@ def select_final_action(trees: Tree, slot: int) -> int:
 
 
 @kernel
-def sample_root_action(trees: Tree, slot: int, target: Floats, first: int) -> int:
-    """Sample a root decision from the policy target in target[first:], and return its index.
+def sample_root_action(trees: Tree, slot: int, target: Floats) -> int:
+    """Sample a root decision from the policy target, and return its index.
 
     Visit counts would not do, because sequential halving gives its candidates equal visits.
     """
@@ -210,7 +211,7 @@ def sample_root_action(trees: Tree, slot: int, target: Floats, first: int) -> in
     remaining_mass = trees.seeds[slot] / LEHMER_MODULUS
     count = trees.node[root_index(trees, slot)][tree.COUNT]
     for i in range(count - 1):
-        remaining_mass -= target[first + i]
+        remaining_mass -= target[i]
         if remaining_mass < 0:
             return i
     return count - 1

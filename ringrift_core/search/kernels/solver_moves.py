@@ -10,7 +10,7 @@ from ringrift_core.game.rules.jit import Words, kernel
 from ringrift_core.search.kernels import bitboard as bb
 from ringrift_core.search.kernels import solver_frames as fr
 from ringrift_core.search.kernels.bitboard import bit, lowest_bit, popcount
-from ringrift_core.search.kernels.solver_claims import has_line_or_region, wins_by_lines_or_regions
+from ringrift_core.search.kernels.solver_claims import PENDING_MAX, has_line_or_region, wins_by_lines_or_regions
 from ringrift_core.search.kernels.solver_frames import (
     CELL_BITS,
     CELL_MASK,
@@ -131,7 +131,9 @@ def queue_starting_stack(frames: Words, cell: int, placed: int, effort: int) -> 
     frames[QUEUE + OCCUPIED] |= bit(cell)
 
     frames[fr.QUEUE_END] = QUEUE + frames[fr.FRAME_WORDS]
-    frames[fr.QUEUE_LIMIT] = QUEUE + effort * frames[fr.FRAME_WORDS]
+    # On a GPU, `frames` may be too short for the longest queue, behind which the claims need their space.
+    longest_queue = (len(frames) - QUEUE) // frames[fr.FRAME_WORDS] - PENDING_MAX - 1
+    frames[fr.QUEUE_LIMIT] = QUEUE + min(effort, longest_queue) * frames[fr.FRAME_WORDS]
     frames[fr.CLAIMS_LEFT] = CLAIMS_PER_EFFORT * (effort + 1)
     return rings
 

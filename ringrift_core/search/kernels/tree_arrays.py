@@ -59,6 +59,8 @@ TERMINAL = 2  # simulations that ended in the end of a game
 FORCED = 3  # positions sent to the evaluator although only one decision was legal: always 0
 COUNTERS = 4
 
+UNLIMITED = 1 << 62  # a number of steps that no search reaches
+
 
 class Tree(NamedTuple):
     """All arrays of a search, as kernels take them."""
@@ -74,11 +76,12 @@ class Tree(NamedTuple):
     root_ids: Rows  # uint16 [slots, most decisions of a root]
     root_priors: FloatRows  # float32 [slots, most decisions of a root]
     schedule: Rows  # int32 [slots, nodes] visits that a root decision must have, by simulation
+    table: Rows  # int32 [slots, 2 * nodes] scratch: a hash table of nodes
     seeds: Words  # int64 [slots] generator of each slot
     counters: Words  # int64 [COUNTERS]
-    logits: Floats  # float32 [actions] scratch: logits minus the largest one
-    priors: Floats  # float32 [actions] scratch: exponentials of `logits`, then priors
-    scores: Floats  # float32 [actions] scratch: noise + logits
+    logits: Floats  # float32 [decisions] scratch: logits minus the largest one
+    priors: Floats  # float32 [decisions] scratch: exponentials of `logits`, then priors
+    scores: Floats  # float32 [decisions] scratch: noise + logits
     cache: EvaluationCache
     nodes: int  # nodes per slot
     choices: int  # choices per slot
@@ -102,6 +105,7 @@ register_named_tuple(
     root_ids="lists",
     root_priors="floats_rows",
     schedule="ints_rows",
+    table="ints_rows",
     seeds="longs",
     counters="longs",
     logits="floats",

@@ -1,9 +1,7 @@
-"""Entry points of search version 1: simulate until positions need an evaluation, apply evaluations, read results.
+"""Entry points of search version 1: simulate until positions need an evaluation, and apply evaluations.
 
 Every call takes the slots it applies to [k]. One thread per tree; several trees may run in several threads.
 """
-
-import math
 
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.decisions import apply_action, list_legal, play_forced_decisions
@@ -112,12 +110,16 @@ def can_simulate(trees: Tree, slot: int) -> bool:
 
 
 @kernel
-def run_to_leaf(geometry: Table, trees: Tree, slot: int, scratch: Words, out: Words) -> int:
-    """Simulate until a node needs an evaluation; return it with its legal ids in `out`, or NONE."""
+def run_to_leaf(geometry: Table, trees: Tree, slot: int, scratch: Words, out: Words, steps: int) -> int:
+    """Simulate until a node needs an evaluation, `steps` times at most.
+
+    Returns that node with its legal ids in `out`, or NONE.
+    """
     if trees.slot[slot][tree.NODES] == 0 and not create_root(geometry, trees, slot, scratch, out):
         return tree.root_index(trees, slot)
 
-    while can_simulate(trees, slot):
+    while steps > 0 and can_simulate(trees, slot):
+        steps -= 1
         node = descend_tree(trees, slot)
         if trees.node[node][tree.COUNT] > 0:
             node = expand_child(geometry, trees, slot, node, scratch, out)
@@ -130,6 +132,15 @@ def run_to_leaf(geometry: Table, trees: Tree, slot: int, scratch: Words, out: Wo
             trees.counters[tree.TERMINAL] += 1
         tree.back_up_value(trees, slot, node)
     return at.NONE
+
+
+@kernel
+def mark_leaf_waiting(trees: Tree, slot: int, leaf: int) -> None:
+    """Count a leaf that goes to the evaluator."""
+    trees.slot[slot][tree.WAITING] += 1
+    trees.counters[tree.EVALUATED] += 1
+    if trees.node[leaf][tree.COUNT] < 2:
+        trees.counters[tree.FORCED] += 1
 
 
 @kernel
@@ -176,13 +187,10 @@ def collect(
                     batch_size += 1
 
         while trees.slot[slot][tree.WAITING] < trees.leaves_max:
-            leaf = run_to_leaf(geometry, trees, slot, scratch[0], out)
+            leaf = run_to_leaf(geometry, trees, slot, scratch[0], out, tree.UNLIMITED)
             if leaf == at.NONE:
                 break
-            trees.slot[slot][tree.WAITING] += 1
-            trees.counters[tree.EVALUATED] += 1
-            if trees.node[leaf][tree.COUNT] < 2:
-                trees.counters[tree.FORCED] += 1
+            mark_leaf_waiting(trees, slot, leaf)
             append_leaf(leaf, out, trees.node[leaf][tree.COUNT], batch_size, ids, leaves, offsets)
             batch_size += 1
     return batch_size
@@ -198,6 +206,17 @@ def gather_root_ids(trees: Tree, slots: Words, ids: Words) -> None:
             id_count += 1
 
 
+@kernel
+def feed_tree_leaf(trees: Tree, slot: int, leaf: int, ids: Words, logits: Floats, first: int, values: Floats) -> None:
+    """Apply and cache the evaluation of a waiting leaf, whose legal ids and logits begin at index `first`."""
+    apply_evaluation(trees, slot, leaf, ids, first, logits, first, values)
+    key = cache_key(trees.keys[leaf], trees.slot[slot][tree.EVALUATOR])
+    store_evaluation(trees.cache, key, logits, first, trees.node[leaf][tree.COUNT], values)
+    if leaf != tree.root_index(trees, slot):  # the root's evaluation is not a simulation
+        tree.back_up_value(trees, slot, leaf)
+    trees.slot[slot][tree.WAITING] -= 1
+
+
 @entry("tree longs longs longs ids floats floats_rows")
 def feed(
     trees: Tree, slots: Words, nodes: Words, offsets: Words, ids: Words, logits: Floats, values: FloatRows
@@ -210,88 +229,4 @@ def feed(
         slot = slots[i]
         if trees.slot[slot][tree.WAITING] == 0:  # another search has begun here
             continue
-        leaf = tree.root_index(trees, slot) + nodes[i]
-        first = offsets[i]
-        apply_evaluation(trees, slot, leaf, ids, first, logits, first, values[i])
-        key = cache_key(trees.keys[leaf], trees.slot[slot][tree.EVALUATOR])
-        store_evaluation(trees.cache, key, logits, first, trees.node[leaf][tree.COUNT], values[i])
-        if nodes[i] > 0:  # the root's evaluation is not a simulation
-            tree.back_up_value(trees, slot, leaf)
-        trees.slot[slot][tree.WAITING] -= 1
-
-
-@kernel
-def write_policy_target(trees: Tree, slot: int, targets: Floats, visits: Words, first: int) -> float:
-    """Write the improved policy of the root to targets[first:] and visits to visits[first:].
-
-    Returns the divergence of the policy from the prior in nats.
-    """
-    root = tree.root_index(trees, slot)
-    mixed_value, q_max, q_weight, _ = gumbel.completed_q(trees, root, root)
-    agent = trees.node[root][tree.AGENT]
-    count = trees.node[root][tree.COUNT]
-
-    # The target is softmax(logit + q_weight * completed Q). The children are sorted by decision, so one pass pairs them
-    # with the legal ids.
-    unvisited_factor = math.exp(q_weight * (mixed_value - q_max))
-    next_child = trees.node[root][tree.CHILD]
-    total = 0.0
-    for i in range(count):
-        if next_child != at.NONE and trees.node[root + next_child][tree.DECISION] == i:
-            share = gumbel.improved_policy_weight(trees, root + next_child, agent, q_max, q_weight)
-            visits[first + i] = trees.node[root + next_child][tree.VISITS]
-            next_child = trees.node[root + next_child][tree.NEXT]
-        else:
-            share = trees.root_priors[slot][i] * unvisited_factor
-            visits[first + i] = 0
-        targets[first + i] = share
-        total += share
-
-    # Normalise, and sum KL(target || prior).
-    surprise = 0.0
-    for i in range(count):
-        share = targets[first + i] / total
-        targets[first + i] = share
-        if share > 0:
-            surprise += share * math.log(share / trees.root_priors[slot][i])
-    return surprise
-
-
-@kernel
-def write_root_value(trees: Tree, slot: int, targets: Floats, first: int, values: Floats) -> None:
-    """Write the root's value by agent: visited decisions weighted by the improved policy, else its evaluation."""
-    root = tree.root_index(trees, slot)
-    mass = 0.0
-    for agent in range(tree.AGENTS_MAX):
-        values[agent] = 0.0
-    next_child = trees.node[root][tree.CHILD]
-    while next_child != at.NONE:
-        child = root + next_child
-        next_child = trees.node[child][tree.NEXT]
-        share = targets[first + trees.node[child][tree.DECISION]]
-        mass += share
-        for agent in range(tree.AGENTS_MAX):
-            values[agent] += share * gumbel.q_value(trees, child, agent)
-    for agent in range(tree.AGENTS_MAX):
-        values[agent] = values[agent] / mass if mass > 0 else trees.stat[root][tree.VALUE + agent]
-
-
-@entry("tree longs longs floats longs floats_rows floats longs longs")
-def read_roots(
-    trees: Tree,
-    slots: Words,
-    offsets: Words,
-    targets: Floats,
-    visits: Words,
-    values: FloatRows,
-    surprise: Floats,
-    best: Words,
-    drawn: Words,
-) -> None:
-    """Write the fields of `RootResults` for finished slots. Targets and visits of slots[i] begin at offsets[i]."""
-    for i in range(len(slots)):
-        slot = slots[i]
-        surprise[i] = write_policy_target(trees, slot, targets, visits, offsets[i])
-        write_root_value(trees, slot, targets, offsets[i], values[i])
-        best[i] = trees.root_ids[slot][gumbel.select_final_action(trees, slot)]
-        drawn[i] = trees.root_ids[slot][gumbel.sample_root_action(trees, slot, targets, offsets[i])]
+        feed_tree_leaf(trees, slot, tree.root_index(trees, slot) + nodes[i], ids, logits, offsets[i], values[i])

@@ -11,7 +11,10 @@ from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
 from ringrift_core.game.rules.observation import observe_cells, observe_globals
 from ringrift_core.game.rules.victory import seat_rank
 
-FULL_FLAG = 1  # marks a choice that has a policy target, and so becomes a sample
+# flags of a choice
+FULL = 1  # fully searched: the choice has a policy target, and so becomes a sample
+OPENING = 2  # a random decision of the opening
+EXPLORED = 4  # sampled from the search's policy, and not the best decision
 
 # problems
 NO_PROBLEM = 0
@@ -91,7 +94,7 @@ def replay_games(
                 problem = ENDED_EARLY
             elif not binary_search_contains(out, count, action):
                 problem = ILLEGAL
-            elif flags[choice_index] & FULL_FLAG:
+            elif flags[choice_index] & FULL:
                 if policy_counts[row] == count:
                     for k in range(len(state)):
                         rows[row][k] = state[k]
