@@ -2,6 +2,7 @@
 
     python -m benchmarks.replay_plan out/planned square8_2p --core-minutes 100 --seed 5
     python -m benchmarks.replay_plan out/micro square8_2p --core-minutes 100 --seed 5 --set training.size=micro
+    python -m benchmarks.replay_plan out/no-solver square8_2p --core-minutes 100 --seed 5 --solver-effort 0
     ringrift match out/planned/newest.pth:16,expert-v3:16 --game square8_2p --games 4000
 
 It starts from the bundled net, as a rented night does. There, more samples may arrive before a run starts than it waits
@@ -28,6 +29,7 @@ from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import SelfplaySpec, TrainingSpec
 from ringrift_core.jobs.training import run_training
 from ringrift_core.players.names import EXPERT, expert_net_path
+from ringrift_core.search import settings as search_settings
 from ringrift_core.training.run_files.run_folder import CANDIDATE_FILE
 
 PASSES_MAX = 1000  # the starting net's earlier training must not limit the steps
@@ -129,7 +131,9 @@ def main() -> None:
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--samples", type=int, nargs="+", default=[], help="new samples of each of the first runs")
     parser.add_argument("--set", action="append", default=[], metavar="SECTION.KEY=VALUE", help="a written setting")
+    parser.add_argument("--solver-effort", type=float, default=search_settings.SELFPLAY_EFFORT, help="in selfplay")
     options = parser.parse_args()
+    search_settings.SELFPLAY_EFFORT = options.solver_effort
     overrides = {"seed": options.seed, **dict(map(parse_override, options.set))}
     settings = load_settings(overrides=overrides, environment={}).settings
     numba.set_num_threads(1)

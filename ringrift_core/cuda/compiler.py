@@ -73,8 +73,8 @@ end:
 """
 
 
-def compile_ptx(name: str) -> str:
-    """Compile an entry that is registered. The PTX has one kernel, which takes `count` and `lanes` first."""
+def translate_entry(name: str) -> str:
+    """Return a registered entry as LLVM code for a GPU. It has one kernel, which takes `count` and `lanes` first."""
     entry = jit.ENTRIES[name]
     options = {"error_model": "numpy", "_nrt": False, "no_cpython_wrapper": True, "no_cfunc_wrapper": True}
     compiled = numba.njit(entry.arguments, **options)(entry.compiled.py_func)
@@ -85,7 +85,7 @@ def compile_ptx(name: str) -> str:
     parameters = list(llvm.parse_assembly(code).get_function(body).arguments)[4:]
     arguments = ", ".join(f"{parameter.type} %argument{i}" for i, parameter in enumerate(parameters))
     launcher = LAUNCHER.format(name=name, body=body, arguments=arguments, registers=REGISTERS_MAX)
-    return emit_ptx(code + launcher, name)
+    return code + launcher
 
 
 def narrow_to_float32(code: str) -> str:
@@ -132,4 +132,4 @@ def emit_ptx(code: str, name: str) -> str:
 
 if __name__ == "__main__":
     importlib.import_module(sys.argv[1])
-    sys.stdout.write(compile_ptx(sys.argv[2]))
+    sys.stdout.write(emit_ptx(translate_entry(sys.argv[2]), sys.argv[2]))

@@ -5,7 +5,7 @@ from dataclasses import replace
 import numpy as np
 import torch
 
-from ringrift_core.errors import CudaError
+from ringrift_core.errors import CudaError, InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.selfplay.concurrency import spread_over_stages
@@ -28,8 +28,12 @@ def check_cuda_kernels(key: ConfigKey, learner: NetEvaluator, settings: Selfplay
     """Raise CudaError unless the kernels play as on the CPU: random openings of any length, then one search."""
     settings = spread_over_stages(key, replace(settings, sims=SIMS, cheap_sims=0, full_share=1.0, opponent_shares=()))
     evaluator = NetEvaluator(learner.net, learner.device, torch.float32)
-    actual = _play_first_searches(key, evaluator, settings, CudaRunner(key, settings, GAMES, learner.device))
+    runner = CudaRunner(key, settings, GAMES, learner.device)
     expected = _play_first_searches(key, evaluator, settings, ThreadRunner(key, settings, GAMES, threads=1))
+    try:
+        actual = _play_first_searches(key, evaluator, settings, runner)
+    except InvalidArgumentError as error:
+        raise CudaError("their evaluations are not finite") from error
 
     if [_list_opening(game) for game in actual] != [_list_opening(game) for game in expected]:
         raise CudaError("their random games differ from those of the CPU")
