@@ -65,11 +65,14 @@ class UncountedGames:
             gpu_s += batch.gpu_s
         return gpu_s
 
-    def pop_overdue_gpu_s(self, before: float) -> float:
-        """Remove the games that finished before the time `before` and are still uncounted. Return their GPU seconds."""
+    def pop_overdue_gpu_s(self, before: float, configurations: int = 1) -> float:
+        """Remove the games that finished before the time `before` and are still uncounted. Return their GPU seconds.
+
+        A first game takes longer if several `configurations` take turns on the machine.
+        """
         batches = self._batches
         gpu_s = 0.0
-        while batches and batches[0].at + (0.0 if batches[0].games else FIRST_GAME_S) < before:
+        while batches and batches[0].at + (0.0 if batches[0].games else configurations * FIRST_GAME_S) < before:
             gpu_s += batches.popleft().gpu_s
         return gpu_s
 

@@ -147,7 +147,7 @@ class RentedGpuEfficiencyMeter:
             overdue_before = now - COUNTED_S - len(backlogs) * pause_max_s if node in state.members else math.inf
             for game, backlog in backlogs.items():
                 interval.counted_s += backlog.pop_counted_gpu_s(_counted_games(state, node, game))
-                interval.uncounted_s += backlog.pop_overdue_gpu_s(overdue_before)
+                interval.uncounted_s += backlog.pop_overdue_gpu_s(overdue_before, len(backlogs))
         self._uncounted = {node: backlogs for node, backlogs in self._uncounted.items() if node in state.members}
 
         # Samples that wait to be trained on.
@@ -224,6 +224,9 @@ def classify_gpu_time(
         yield WasteCause.DRAINING if member.draining else cause, 1.0
         return
 
+    # Jobs on standby or on cores take no GPU time.
+    on_gpu = {name for device in (report.gpus.devices if report.gpus else ()) for name in device.jobs}
+    started = [job for job in started if job.id in on_gpu] or started
     used_share = _gpu_utilization(member, report)
     cores = sum(job.cores for job in started)
     yield WasteCause.GPU_UNUSED, 1.0 - used_share

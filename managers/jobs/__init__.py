@@ -27,6 +27,6 @@ Terms:
 * session: one run of the node's process. Processes left by earlier sessions are orphans (local/orphans.py).
 * fence: the fencing token of one attempt at a job. The state refuses commands with an old one.
 * grant: the GPUs that a process may use.
-* standby: the state of a selfplay process that is assigned, but is not launched until a GPU has capacity.
+* standby: the state of a selfplay process that is assigned, but is not launched while others have the GPUs.
 * local job: a job that the node starts by itself, outside the state (offline_selfplay.py, distillation.py).
 """

@@ -1,6 +1,7 @@
 """How much memory a job may use: the configured limit, or its cores' share of the machine's memory."""
 
 from dataclasses import dataclass
+from math import ceil
 
 from managers.machine.resource_monitor import SLURM_CORE_BYTES
 from ringrift_core.config.schema import Settings
@@ -10,7 +11,7 @@ GIB = 1 << 30
 BYTES_MIN = {"training": 8 * GIB}  # a job of this kind may use this much on any machine
 DEFAULT_BYTES_MIN = 4 * GIB  # the same for all other kinds
 PLANNED_SHARE = 0.75  # share of its memory that a job plans to fill with games, which grow while they are played
-GPU_SELFPLAY_BYTES = 2_000_000_000  # host memory of a process on a GPU: its libraries, and games for full batches
+GPU_SELFPLAY_BYTES = 2_000_000_000  # least host memory of a process on a GPU: its libraries, and games for full batches
 TRAINING_RESERVE_BYTES = 3 * GIB  # host memory kept for the node and for a run with its loaders
 RANK_RESERVE_BYTES = 2 * GIB  # host memory kept for each further GPU, which may have a rank or its own run
 
@@ -23,26 +24,33 @@ class MemoryBudget:
     planned_bytes: int  # the job sizes its concurrent work to fit this
 
 
-def job_memory_budget(
-    kind: str, cores: int, settings: Settings, processes: int = 1, *, on_gpu: bool = False
-) -> MemoryBudget:
+def job_memory_budget(kind: str, cores: int, settings: Settings, processes: int = 1) -> MemoryBudget:
     """Compute the memory budget of a job. Reads files, so do not call it on the event loop."""
     if settings.uses_slurm:  # it runs on another machine
         share_bytes = int(SLURM_CORE_BYTES * cores)
     else:
         share_bytes = usable_memory().total_bytes * cores // max(usable_cores(), settings.node.cores or 1)
+    return _limit_share(kind, share_bytes, settings, processes)
 
-    limit_gb = getattr(settings.jobs.memory_gb_max, "gauntlet" if kind in {"trial", "rating"} else kind)
-    min_bytes = processes * BYTES_MIN.get(kind, DEFAULT_BYTES_MIN)
-    bytes_max = max(share_bytes, min_bytes) if limit_gb == "auto" else int(limit_gb * GIB)
 
-    planned_bytes = PLANNED_SHARE * share_bytes
-    if on_gpu and settings.jobs.gpu_slots_per_device == "auto" and not settings.uses_slurm:
-        planned_bytes = max(planned_bytes, GPU_SELFPLAY_BYTES)  # the node runs only as many processes as have this much
-    return MemoryBudget(bytes_max, int(min(planned_bytes, PLANNED_SHARE * bytes_max)))
+def gpu_selfplay_budget(host_bytes: int, gpus: int, settings: Settings) -> MemoryBudget:
+    """Compute the budget of the one selfplay process of a GPU: an equal part of the memory that training leaves."""
+    share_bytes = max(_bytes_beside_training(host_bytes, gpus) // gpus, ceil(GPU_SELFPLAY_BYTES / PLANNED_SHARE))
+    return _limit_share("selfplay", share_bytes, settings)
 
 
 def selfplay_processes_max(host_bytes: int, gpus: int) -> int:
     """Return how many GPU selfplay processes fit a host's memory beside training, but at least one per GPU."""
-    reserve = TRAINING_RESERVE_BYTES + RANK_RESERVE_BYTES * max(0, gpus - 1)
-    return max(gpus, (host_bytes - reserve) // GPU_SELFPLAY_BYTES)
+    return max(gpus, _bytes_beside_training(host_bytes, gpus) // GPU_SELFPLAY_BYTES)
+
+
+def _bytes_beside_training(host_bytes: int, gpus: int) -> int:
+    return host_bytes - TRAINING_RESERVE_BYTES - RANK_RESERVE_BYTES * max(0, gpus - 1)
+
+
+def _limit_share(kind: str, share_bytes: int, settings: Settings, processes: int = 1) -> MemoryBudget:
+    """Apply `jobs.memory_gb_max` to a job's share of the machine's memory."""
+    limit_gb = getattr(settings.jobs.memory_gb_max, "gauntlet" if kind in {"trial", "rating"} else kind)
+    min_bytes = processes * BYTES_MIN.get(kind, DEFAULT_BYTES_MIN)
+    bytes_max = max(share_bytes, min_bytes) if limit_gb == "auto" else int(limit_gb * GIB)
+    return MemoryBudget(bytes_max, int(PLANNED_SHARE * min(share_bytes, bytes_max)))

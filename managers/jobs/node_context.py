@@ -5,6 +5,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from managers.jobs.gauntlet_compatibility import GauntletCompatibility
+from managers.jobs.gpu.memory_ledger import GAMES_BYTES_MIN
 from managers.jobs.memory_budget import job_memory_budget
 from managers.jobs.net_updater import initial_net_symlink, repoint_symlink
 from managers.jobs.spec_builder import (
@@ -80,9 +81,12 @@ class JobNodeContext:
             if bytes_max:
                 spec = spec.model_copy(update={"record": GameRecordingSpec(folder=folder.games, bytes_max=bytes_max)})
         kind = job.process_kind
-        memory = await asyncio.to_thread(job_memory_budget, kind, cores, settings, max(1, devices), on_gpu=devices > 0)
+        memory = await asyncio.to_thread(job_memory_budget, kind, cores, settings, max(1, devices))
         if isinstance(spec, SelfplaySpec):
-            options = shard_writing_options(self.live_settings, folder, job, is_guest=self.is_guest)
+            on_gpu = devices > 0 and not settings.uses_slurm
+            options = shard_writing_options(self.live_settings, folder, job, is_guest=self.is_guest, on_gpu=on_gpu)
+            if on_gpu:  # selfplay that cannot be preempted keeps this; the pool raises it for the rest
+                options["gpu_memory_bytes_max"] = GAMES_BYTES_MIN
             spec = spec.model_copy(update={"memory_bytes_max": memory.planned_bytes, **options})
         if kind == "training" and not job.id.startswith(LOCAL_JOB_PREFIX):
             network = self.trusted_network

@@ -107,7 +107,7 @@ def get_number(report: Mapping[str, object], name: str) -> float | None:
 
 def _format_gpu_wait(report: Mapping[str, object]) -> str:
     if standby := get_number(report, "standby"):
-        return f"; {standby:.0f} {'process' if standby == 1 else 'processes'} on standby until a GPU has capacity"
+        return f"; {standby:.0f} {'process' if standby == 1 else 'processes'} on standby: one process fills a GPU"
     return "; paused while its GPU is training" if report.get("paused") is True else ""
 
 

@@ -22,7 +22,10 @@ from ringrift_core.training.run_files.run_folder import CANDIDATE_FILE
 
 SPOT_SHARD_S = 1.0  # interval between a job's shards on an own machine that may disappear at any time
 SPOOL_S = 15.0  # interval between a job's writes to its machine's spool
-EPHEMERAL_PACK_S = 2.0  # interval between the shards of a guest whose games must be copied within five seconds
+# Interval between the shards of selfplay on a GPU. It gives about the samples of one run, whereas a minute's worth
+# would delay the run and look like a backlog to the recipe.
+GPU_PACK_S = 10.0
+EPHEMERAL_PACK_S = 2.0  # interval between packed shards where games must be copied within five seconds
 
 Precision = Literal["auto", "fp32", "bf16"]
 ProcessSpec = (
@@ -82,7 +85,9 @@ def build_job_spec(
             )
 
 
-def shard_writing_options(settings: LiveSettings, folder: NodeFolder, job: Job, *, is_guest: bool) -> dict[str, object]:
+def shard_writing_options(
+    settings: LiveSettings, folder: NodeFolder, job: Job, *, is_guest: bool, on_gpu: bool = False
+) -> dict[str, object]:
     """Return the fields of a selfplay spec that say how to write shards. Rented machines count as spot guests."""
     node = settings.local.node
     state = settings.state
@@ -90,10 +95,13 @@ def shard_writing_options(settings: LiveSettings, folder: NodeFolder, job: Job, 
     is_urgent = (
         state is not None and job.node is not None and needs_urgent_game_copies(settings.current, state, job.node)
     )
-    if not is_guest:
-        return {"shard_seconds": SPOT_SHARD_S} if node.spot or is_urgent else {}
+    is_urgent = is_urgent or (node.spot and not is_guest)
+    if not is_guest and not on_gpu:
+        return {"shard_seconds": SPOT_SHARD_S} if is_urgent else {}
     if is_urgent:
         return {"spool": folder.spool(game), "shard_seconds": SPOT_SHARD_S, "pack_seconds": EPHEMERAL_PACK_S}
+    if on_gpu:
+        return {"spool": folder.spool(game), "shard_seconds": GPU_PACK_S / 2, "pack_seconds": GPU_PACK_S}
     return {"spool": folder.spool(game), "shard_seconds": SPOOL_S} if node.spot else {}
 
 

@@ -201,5 +201,5 @@ def describe_idle_gpus(idle: Mapping[int, float], use: GpuJobAllocation, gpus: i
     symptom = f"{subject} busy for only {percent} % of the last 5 minutes with {jobs_text}"
 
     if use.slots is not None and use.slots < use.cores // gpus:
-        return f"{symptom}; let more jobs share it: set jobs.gpu_slots_per_device to auto (it is {use.slots})"
+        return f"{symptom}; let selfplay use all cores: set jobs.gpu_slots_per_device to auto (it is {use.slots})"
     return f"{symptom}; use a larger net (`ringrift net new`), or find the cause with `ringrift doctor --gpu`"

@@ -420,7 +420,7 @@ class JobSettings(SettingsSection):
     )
     gpu_slots_per_device: Annotated[GpuSlots | Literal["auto"], AutoNumberAnnotation(1)] = Field(
         default="auto",
-        description="number of jobs that may share a GPU; auto: as many as fill it, within cores and memory",
+        description="number of jobs that may share a GPU; auto: one for selfplay, beside training and matches",
     )
     trained_by: TrustLevelName = Field(
         default="rented",

@@ -9,10 +9,14 @@ from itertools import islice
 
 from managers.deciders.learning.recipe import FULL_TIME_SHARE
 from managers.state.cluster_state import ClusterState
+from managers.state.records.adopted_nets import is_bundled_net
 from managers.state.records.jobs import Job
 from ringrift_core.config.schema import Settings
 
 FIRST_CHAMPION_SHARE = 0.5  # minimum time share of gauntlets until there is a champion, for which everybody waits
+# No pause follows this many gauntlets against the bundled net. The first ones test nets that have hardly changed, and
+# so take long; a pause after them would delay the first champion more than all training does.
+UNPAUSED_GAUNTLETS = 2
 COOLDOWN_S_MAX = 1800.0  # longest pause after a gauntlet, which may have taken hours because its node was lost
 MATCH_KINDS = ("gauntlet", "part", "rating")
 LEARNING_KINDS = ("selfplay", "training")
@@ -29,7 +33,9 @@ def gauntlet_time_share(state: ClusterState, game: str, share: float) -> float:
 
 def gauntlet_cooldown_s(state: ClusterState, game: str, share: float, now: float) -> float:
     """Seconds until the next gauntlet may begin, so that gauntlets and ratings take at most `share` of the time."""
-    if share >= FULL_TIME_SHARE:
+    learner = state.learner(game)
+    is_early = is_bundled_net(learner, learner.champion) and learner.judged <= UNPAUSED_GAUNTLETS
+    if share >= FULL_TIME_SHARE or is_early:
         return 0.0
     jobs = []  # the latest gauntlet and the ratings after it
     for job in reversed(state.jobs.finished.values()):

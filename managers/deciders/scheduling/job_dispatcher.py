@@ -34,7 +34,7 @@ from managers.deciders.scheduling.free_capacity import (
     usable_gpus,
 )
 from managers.deciders.scheduling.gpu_runs import nodes_without_gpu
-from managers.deciders.scheduling.job_resources import GB, gpu_slots, job_memory_bytes, process_memory_bytes
+from managers.deciders.scheduling.job_resources import GB, gpu_slots, job_memory_bytes, process_memory_bytes, uses_gpu
 from managers.deciders.scheduling.node_selector import NodeSelector, RankedNode
 from managers.deciders.scheduling.release_requirements import GetNodeSchemas
 from managers.deciders.scheduling.selfplay_scheduler import GameAssignment, SelfplayScheduler
@@ -282,7 +282,7 @@ class JobPlacer:
             # Someone has to act if no node has enough memory, or if cores are idle for lack of it.
             largest_bytes, node = self._largest[-1] if self._largest else (math.inf, "")
             needed_bytes = self._free[node].job_memory_needed(job) if node else 0
-            with_cores = (free for free in self._free.values() if free.free_cores > 0)
+            with_cores = (free for free in self._free.values() if self._has_idle_cores(free, job))
             short_of_memory = (free for free in with_cores if free.unschedulable_reason(job) is TOO_LITTLE_MEMORY)
             if largest_bytes < needed_bytes:
                 reason = (
@@ -299,6 +299,12 @@ class JobPlacer:
                 continue
             reason = f"{job.id} needs {needed_bytes / GB:.2f} GB of memory; {reason}"
             yield wait_condition(game, kind, reason, is_stuck=True, lacks_memory=True)
+
+    def _has_idle_cores(self, capacity: FreeCapacity, job: Job) -> bool:
+        """Whether a node has cores that a job would put to use. Selfplay that fills a GPU has them already."""
+        adds_standby = is_open_ended(job) and uses_gpu(job.task) and self._settings.jobs.gpu_slots_per_device == "auto"
+        playing_count = sum(process_count(other) for other in capacity.on_gpu.values() if other.kind == "selfplay")
+        return capacity.free_cores > 0 and not (adds_standby and 0 < capacity.member.gpus <= playing_count)
 
     def unschedulable_reasons(self, job: Job, now: float) -> dict[str, str]:
         """Map each node to the reason why it does not take a job, or to "" if the job fits."""

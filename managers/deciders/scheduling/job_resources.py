@@ -42,8 +42,8 @@ def job_devices_max(task: Task) -> int:
 def jobs_per_gpu_max(cores: int, gpus: int, settings: Settings) -> int:
     """How many jobs may share each of the `gpus` GPUs of a node with this many cores.
 
-    A GPU is idle while a single process runs its tree search. So by default each core may feed a GPU, and the
-    node starts as many processes as fill it (managers/jobs/gpu/selfplay_pool.py).
+    By default there is a slot for each core. The node then runs one selfplay process per GPU, with the cores of all
+    selfplay jobs (managers/jobs/gpu/selfplay_pool.py).
     """
     slots = settings.jobs.gpu_slots_per_device
     if slots != "auto":

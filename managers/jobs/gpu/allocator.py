@@ -9,6 +9,7 @@ import asyncio
 import logging
 import time
 from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 from math import inf
 
 from managers.deciders.scheduling.job_resources import GPU_WAIT_S, job_devices_max, jobs_per_gpu_max
@@ -21,7 +22,7 @@ from managers.jobs.gpu.memory_ledger import (
 )
 from managers.jobs.gpu.memory_ledger import GIB as GIB  # noqa: PLC0414 - released under this module
 from managers.jobs.gpu.one_gpu_limit import OneGpuLimit, has_crashed_or_hung
-from managers.jobs.memory_budget import selfplay_processes_max
+from managers.jobs.memory_budget import MemoryBudget, gpu_selfplay_budget
 from managers.machine.gpu_probe import Gpu
 from managers.runtime.live_settings import LiveSettings
 from managers.state.ports import JobExit, JobMessage
@@ -40,6 +41,14 @@ PREEMPTION_S = 60.0  # how long preempted selfplay may take to exit
 logger = logging.getLogger(__name__)
 
 
+@dataclass(frozen=True, slots=True)
+class HostShare:
+    """The part of a machine's cores and memory that belongs to the one selfplay process of a GPU."""
+
+    threads: int
+    memory: MemoryBudget
+
+
 class GpuAllocator:
     """The GPUs of one node and the processes that have them."""
 
@@ -48,19 +57,19 @@ class GpuAllocator:
         slots: Callable[[int], int],
         monotonic: Callable[[], float] = time.monotonic,
         devices: Callable[[], tuple[Gpu, ...]] = tuple,
-        selfplay_max: Callable[[], float | None] = lambda: None,
+        host_share: Callable[[], HostShare | None] = lambda: None,
     ) -> None:
         """Create an allocator without grants.
 
         `devices()` returns the GPUs as last probed. `slots(n)` is how many jobs may share each of n GPUs.
 
-        `selfplay_max()` is how many selfplay processes fit the host's memory; fewer run if they fill the GPUs. If it
+        If `host_share()` returns a share, each GPU gets one preemptible selfplay process, and the rest waits. If it
         returns None, selfplay takes every slot that has memory, and the rest runs on cores.
         """
         self.devices = devices
+        self.host_share = host_share
         self._slots = slots
         self._monotonic = monotonic
-        self._selfplay_max = selfplay_max
         self._grants: dict[str, GpuGrant] = {}
         self._ledgers: dict[int, GpuLedger] = {}  # by index
         self._crowded_out = ""  # the latest run that ran out of memory beside selfplay
@@ -78,16 +87,16 @@ class GpuAllocator:
         live = settings if isinstance(settings, LiveSettings) else LiveSettings(settings)
         cores = live.local.node.cores or usable_cores()
 
-        def selfplay_max() -> float | None:
+        def host_share() -> HostShare | None:
             if live.local.uses_slurm or live.for_own_jobs.jobs.gpu_slots_per_device != "auto":
                 return None
-            memory_bytes = host_bytes()
-            return selfplay_processes_max(memory_bytes, len(devices())) if memory_bytes else inf
+            count = max(1, len(devices()))
+            return HostShare(max(1, cores // count), gpu_selfplay_budget(host_bytes() or 0, count, live.for_own_jobs))
 
         def slots(count: int) -> int:
             return jobs_per_gpu_max(cores, count, live.for_own_jobs)
 
-        return cls(slots, devices=devices, selfplay_max=selfplay_max)
+        return cls(slots, devices=devices, host_share=host_share)
 
     @property
     def usable_gpu_count(self) -> int:
@@ -107,7 +116,7 @@ class GpuAllocator:
     def should_spill_to_cpu(self) -> bool:
         """Whether selfplay that gets no GPU should run on cores instead of waiting for one."""
         now = self._monotonic()
-        return self._selfplay_max() is None or not any(
+        return self.host_share() is None or not any(
             ledger.has_cuda and (ledger.preemptible_grants or (ledger.is_healthy(now) and ledger.is_recently_used(now)))
             for ledger in self._refresh_ledgers()
         )
@@ -133,6 +142,11 @@ class GpuAllocator:
         """Return the GPUs that a process has."""
         return self._grants[job].gpus if job in self._grants else ()
 
+    def games_bytes_max(self, job: str) -> int | None:
+        """Return the GPU memory for the games of a preemptible selfplay process that has a grant; None if unknown."""
+        processes = self._slots(len(self.devices())) if self.host_share() is None else 1
+        return self._ledgers[self._grants[job].gpus[0].index].games_bytes_max(processes)
+
     def try_allocate(self, job: str, kind: str, count: int = 1, *, preemptible: bool = True) -> tuple[Gpu, ...]:
         """Grant a process up to `count` GPUs, without preempting others. Only selfplay can be `preemptible`."""
         now = self._monotonic()
@@ -140,10 +154,8 @@ class GpuAllocator:
         slots = self._slots(len(ledgers))
         preemptible = preemptible and kind == "selfplay"
         candidates = [ledger for ledger in ledgers if ledger.can_admit(kind, slots, now)]
-        selfplay_limit = self._selfplay_max() if preemptible else None
-        if selfplay_limit is not None:
-            fits_host = sum(grant.kind == "selfplay" for grant in self._grants.values()) < selfplay_limit
-            candidates = [ledger for ledger in candidates if fits_host and ledger.needs_more_selfplay(now)]
+        if preemptible and self.host_share() is not None:
+            candidates = [ledger for ledger in candidates if not ledger.preemptible_grants]
 
         def penalties(ledger: GpuLedger) -> tuple[float, ...]:
             lacks_memory = ledger.free_bytes() < required_gpu_bytes(kind)

@@ -11,7 +11,6 @@ from ringrift_core.errors import RulesError
 from ringrift_core.game import geometry
 from ringrift_core.game.board_types import SHAPES
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.runtime.selfplay_quota import is_gpu_busy
 from ringrift_core.nn.architecture_presets import NetArch
 from ringrift_core.nn.net_cost import WEIGHT_BYTES, count_parameters
 
@@ -24,10 +23,9 @@ OUTER_BLOCKS = 2  # the input layer and the heads need as much memory as this ma
 COOLDOWN_S = 300.0  # how long a GPU is avoided after a failure; doubles while training keeps failing there
 COOLDOWN_MAX_S = 3600.0
 PROBE_S = 5.0  # delay until a probe shows the memory of an ended process as free
-FULL_PERCENT = 95.0  # the utilization at which a GPU counts as fully loaded
-FULL_S = 10.0  # how long a full GPU still counts as full, since its load dips with each new net
-SELFPLAY_MIN = 3  # this many processes start regardless of the load, which may come from a run or another program
-STARTING_MAX = 4  # limit on selfplay processes whose load and memory no probe has seen yet
+SELFPLAY_SHARE = 0.5  # largest share of a GPU's memory for selfplay
+MATCHES_MIN = 2  # selfplay leaves memory for this many matches beside a run
+GAMES_BYTES_MIN = GIB // 4  # selfplay may always keep this much of games on its GPU, as part of PROCESS_BYTES
 RESERVE_SHARE_MAX = 0.5  # largest share of a GPU's memory reserved for training; a larger run splits its batches
 
 
@@ -73,7 +71,7 @@ class GpuLedger:
     grants: dict[str, GpuGrant] = field(default_factory=dict)  # by process, oldest first
     reserve_bytes: int = TRAINING_BYTES_MIN  # memory that selfplay leaves free, sized for the latest run
     released_at: float = -inf
-    full_at: float = -inf
+    idle_free_bytes: int | None = None  # the free memory when this node last had no process here
     has_cuda: bool = True  # False: the processes that were granted this GPU computed on the CPU
     is_low_on_memory: bool = False  # the latest run had too little memory even without selfplay
     cooldown_until: float = -inf  # applies to all jobs except training
@@ -89,6 +87,19 @@ class GpuLedger:
     def preemptible_grants(self) -> list[GpuGrant]:
         """The selfplay that can be preempted, oldest first."""
         return [grant for grant in self.grants.values() if grant.preemptible]
+
+    @property
+    def selfplay_bytes(self) -> int:
+        """The memory for all preemptible selfplay. It leaves enough that a run and its matches need not preempt it."""
+        total_bytes = self.idle_free_bytes or self.gpu.memory_bytes or 0
+        left_bytes = total_bytes - self.reserve_bytes - MATCHES_MIN * PROCESS_BYTES
+        return max(0, min(int(SELFPLAY_SHARE * total_bytes), left_bytes))
+
+    def games_bytes_max(self, processes: int) -> int | None:
+        """Return the memory for the games of each of this many selfplay processes, or None if it is unknown."""
+        if self.gpu.memory_bytes is None:
+            return None
+        return max(GAMES_BYTES_MIN, self.selfplay_bytes // processes - PROCESS_BYTES)
 
     def free_bytes(self, without: str = "") -> float:
         """Return the free memory minus what starting processes will take, or infinity if it is unknown.
@@ -143,37 +154,20 @@ class GpuLedger:
         if len(others) >= slots or (self.gpu.exclusive and len(self.grants) > len(self.preemptible_grants)):
             return False
 
-        # Only the first match may use the memory that is reserved for training.
+        # Only the first match may use the memory that is reserved for training and selfplay.
         matches = sum(grant.kind != "training" for grant in others)
-        spare_bytes = (self.gpu.memory_bytes or inf) - self.reserve_bytes
+        spare_bytes = (self.gpu.memory_bytes or inf) - self.reserve_bytes - self.selfplay_bytes
         if kind != "training" and matches and (matches + 1) * PROCESS_BYTES > spare_bytes:
             return False
 
         may_gain_memory = bool(self.preemptible_grants) or now - self.released_at < PROBE_S
         return self.free_bytes() >= required_gpu_bytes(kind) or may_gain_memory
 
-    def needs_more_selfplay(self, now: float) -> bool:
-        """Return whether one more selfplay process would get more work out of this GPU."""
-        selfplay_grants = self.preemptible_grants
-        if len(selfplay_grants) < SELFPLAY_MIN:
-            return True
-        if now - self.full_at < FULL_S:
-            return False
-        if (busy_percent := self.gpu.busy_percent) is None:
-            return True
-
-        # Extrapolate the measured load to the processes that are still starting.
-        starting_count = sum(now - grant.settled_at < PROBE_S for grant in selfplay_grants)
-        measured_count = len(selfplay_grants) - starting_count
-        would_fill = measured_count > 0 and busy_percent * len(selfplay_grants) / measured_count >= FULL_PERCENT
-        return starting_count < STARTING_MAX and not would_fill
-
     def record_probe(self, gpu: Gpu, now: float) -> None:
         """Record the latest probe."""
         self.gpu = gpu
-        # Selfplay pauses while a run's GPU is busy, so the probe would then underestimate its load.
-        if (self.is_training and is_gpu_busy(gpu.busy_percent)) or (gpu.busy_percent or 0.0) >= FULL_PERCENT:
-            self.full_at = now
+        if not self.is_recently_used(now):
+            self.idle_free_bytes = gpu.memory_free_bytes
 
     def reserve_training_memory(self, wanted_bytes: int) -> None:
         """Keep this much memory free of selfplay from now on, as far as the GPU's size allows."""

@@ -1,14 +1,14 @@
-"""SelfplayGpuPool: runs as many of a node's selfplay processes as its GPUs have use and memory for.
+"""SelfplayGpuPool: runs one of a node's selfplay processes on each GPU, and lets the configurations take turns.
 
-The leader assigns selfplay for every core, because only the node sees the load and memory of its GPUs. A process that
-is not needed is on standby: its job counts as running, but nothing is launched. A process whose GPU is revoked saves
-its games, exits and returns to standby. Where no GPU works, processes run on cores until one does.
+The leader assigns selfplay for every core. One process fills a GPU, so it gets the cores and the memory of the others,
+which are on standby: their jobs count as running, but nothing is launched. A process whose GPU is revoked saves its
+games, exits and returns to standby. Where no GPU works, processes run on cores until one does.
 """
 
 import asyncio
 import logging
 from collections import Counter
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Collection
 from dataclasses import replace
 from math import inf
 
@@ -19,7 +19,7 @@ from managers.state.reducers.apply_command import derive_seed
 from ringrift_core.errors import StorageError
 from ringrift_core.jobs.spec import SelfplaySpec
 
-ROTATION_S = 120.0  # how often a process gives up its GPU for another configuration
+TURN_S = 300.0  # how long a configuration keeps a GPU that others wait for; each change costs 10 to 20 s
 REPORT_EVERY_S = 10.0  # interval of reports on standby, which let the job's measured speed fall to zero
 
 logger = logging.getLogger(__name__)
@@ -33,9 +33,10 @@ class SelfplayGpuPool:
         self.grants = grants
         self.launcher = launcher
         self.stop_s = stop_s
-        self._games: dict[str, str] = {}  # by process, in the order in which they began to wait
+        self._games: dict[str, str] = {}  # by process, oldest first
+        self._turn_at: dict[str, float] = {}  # when its latest turn began, by process
+        self._game_turn_at: dict[str, float] = {}  # the same by configuration
         self._scheduled_at = -inf
-        self._rotated_at: float | None = None
         self._uses_cores = False
 
     async def start(self, request: ports.LaunchRequest, game: str) -> ports.JobProcess:
@@ -68,39 +69,54 @@ class SelfplayGpuPool:
         grant = self.grants.get(process)
         if grant is not None and grant.revoked:
             self.grants.release(process)
-            self._games[process] = self._games.pop(process)  # move it to the end of the queue
 
     def remove(self, process: str) -> None:
         """Forget a process that has ended for good."""
-        if self._games.pop(process, None) is not None:
-            self.grants.release(process)
+        game = self._games.pop(process, None)
+        if game is None:
+            return
+        self.grants.release(process)
+        if asyncio.get_running_loop().time() - self._turn_at.pop(process, -inf) < TURN_S / 2:
+            self._game_turn_at.pop(game, None)  # its turn was cut short, so the configuration is next again
 
     def _rebalance_gpus(self, now: float) -> None:
-        """Grant GPUs so that all configurations have about the same share of their processes on one."""
-        process_counts = Counter(self._games.values())
-        granted_counts = Counter(game for name, game in self._games.items() if self.grants.get(name))
-
-        def share(process: str) -> float:
-            return granted_counts[self._games[process]] / process_counts[self._games[process]]
-
-        waiting = [name for name in self._games if not self.grants.get(name)]
-        while waiting:
-            neediest = min(waiting, key=share)
-            if not self.grants.try_allocate(neediest, "selfplay"):
+        """Grant the free GPUs, and revoke one whose turn is over if another configuration is next."""
+        playing = {name for name in self._games if self.grants.get(name)}
+        while len(playing) < len(self._games):
+            process = self._choose_next(playing, now)
+            if not self.grants.try_allocate(process, "selfplay"):
                 break
-            waiting.remove(neediest)
-            granted_counts[self._games[neediest]] += 1
+            playing.add(process)
+            self._begin_turn(process, now)
         self._uses_cores = self.grants.should_spill_to_cpu
 
-        # While processes wait, periodically take a GPU from the configuration with the largest share.
-        if self._uses_cores or not waiting or self._rotated_at is None:
-            self._rotated_at = now
-        elif now - self._rotated_at >= ROTATION_S:
-            self._rotated_at = now
-            best_served = max((name for name in self._games if self.grants.get(name)), key=share, default="")
-            grant = self.grants.get(best_served)
-            if grant is not None and share(best_served) > min(map(share, waiting)):
-                grant.revoked = True
+        # One GPU changes at a time, so that two do not make room for the same configuration.
+        grants = {name: grant for name in self._games if (grant := self.grants.get(name))}
+        if self._uses_cores or any(grant.revoked for grant in grants.values()):
+            return
+        process = min(grants, key=self._turn_at.__getitem__, default="")
+        if process and now - self._turn_at[process] >= TURN_S:
+            if self._games[self._choose_next(playing - {process}, now)] == self._games[process]:
+                self._begin_turn(process, now)
+            else:
+                grants[process].revoked = True
+
+    def _choose_next(self, playing: Collection[str], now: float) -> str:
+        """Choose the process for a free GPU, so that a configuration's time follows its number of processes."""
+        process_counts = Counter(self._games.values())
+        playing_counts = Counter(self._games[name] for name in playing)
+
+        def priority(process: str) -> tuple[float, float]:
+            game = self._games[process]
+            waited_s = now - self._game_turn_at.get(game, -inf)
+            return -playing_counts[game] / process_counts[game], process_counts[game] * waited_s
+
+        # Of equal ones the newest wins: it has the latest settings, and the leader cancels it last.
+        return max((name for name in reversed(self._games) if name not in playing), key=priority)
+
+    def _begin_turn(self, process: str, now: float) -> None:
+        self._turn_at[process] = now
+        self._game_turn_at[self._games[process]] = now
 
 
 class PooledSelfplayProcess:
@@ -137,12 +153,7 @@ class PooledSelfplayProcess:
             gpu = None if self._is_stopped else self._pool.placement(self.name)
             if gpu is None:
                 return
-            request = replace(self._request, gpu=gpu or None)
-            if self._launches:  # the same seed would play the same openings again
-                spec = SelfplaySpec.model_validate_json(request.spec)
-                spec = spec.model_copy(update={"seed": derive_seed(str(spec.seed), self._launches)})
-                request = replace(request, spec=spec.model_dump_json().encode())
-
+            request = self._build_request(gpu)
             self._gpu = gpu
             self._launches += 1
             self._is_moving = False
@@ -198,6 +209,21 @@ class PooledSelfplayProcess:
         """Return the resources that it uses. Standby does not count as silence."""
         usage = ports.JobUsage(0, 0.0, 0.0) if self._child is None else self._child.usage()
         return replace(usage, cpu_s=usage.cpu_s + self._exit.cpu_s)
+
+    def _build_request(self, gpu: str) -> ports.LaunchRequest:
+        """Adapt the request to the next launch. On a GPU, the process gets that GPU's share of the machine."""
+        request = replace(self._request, gpu=gpu or None)
+        spec = SelfplaySpec.model_validate_json(request.spec)
+        if self._launches:  # the same seed would play the same openings again
+            spec = spec.model_copy(update={"seed": derive_seed(str(spec.seed), self._launches)})
+        if gpu:
+            spec = spec.model_copy(update={"gpu_memory_bytes_max": self._pool.grants.games_bytes_max(self.name)})
+            if (share := self._pool.grants.host_share()) is not None:
+                spec = spec.model_copy(
+                    update={"threads": share.threads, "memory_bytes_max": share.memory.planned_bytes}
+                )
+                request = replace(request, memory_bytes_max=share.memory.bytes_max)
+        return replace(request, spec=spec.model_dump_json().encode())
 
     async def _relay_reports(self, child: ports.JobProcess) -> AsyncIterator[ports.JobMessage]:
         """Yield the reports of one launch, with the counts of earlier launches added."""

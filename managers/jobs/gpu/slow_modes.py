@@ -13,8 +13,9 @@ REMEDIES: Mapping[str, str] = {
     ComputeFallback.COMPILE: (
         "install Triton, a C compiler and Python's headers, then check with `ringrift doctor --gpu`"
     ),
+    ComputeFallback.KERNELS: "selfplay is searching on CPU cores instead; find the cause with `ringrift doctor --gpu`",
     ComputeFallback.PRECISION: "results stay correct; if this persists with later nets, lower the learning rate",
-    ComputeFallback.BATCH: "stop other programs on the GPU, or lower jobs.gpu_slots_per_device",
+    ComputeFallback.BATCH: "stop other programs on the GPU, or set jobs.gpu_slots_per_device to auto",
     ComputeFallback.PRIORITY: "check the free space and the permissions of the data folder",
     ComputeFallback.ONE_GPU: (
         "read the whole error in the node's log, and run `ringrift doctor --gpu`; a container needs --shm-size=1g"

@@ -8,7 +8,6 @@ from typing import NamedTuple
 
 import numpy as np
 
-from managers.jobs.gpu.memory_ledger import FULL_PERCENT, SELFPLAY_MIN
 from managers.state.records.tasks import SelfplayTask, Task, TrainingTask
 from ringrift_core.jobs.spec import resolve_playout_cap
 from ringrift_core.nn.net_cost import inference_multiplications
@@ -24,6 +23,8 @@ LENGTH_BY_PLAYERS = {2: 1.0, 3: 1.25, 4: 1.5}  # measured for four players on th
 SEARCH_2_COSTS = {"hex8": 2.3, "square8": 3.3, "hexagonal": 1.7, "square19": 2.0}
 MATCH_SEARCH = 2
 FULL_BATCH = 1024
+FULL_PERCENT = 95.0  # the load at which a GPU counts as full
+SELFPLAY_MIN = 3  # searching cores that share a GPU, at least
 CPU_POSITIONS_PER_S, CPU_SAMPLES_PER_S = 4_400, 2_500  # with the smallest net
 CPU_SEARCH_COST = 0.3  # in evaluations by the smallest net
 SAMPLE_CPU_S = 16e-6  # in which a rank without loaders prepares a sample
@@ -125,7 +126,7 @@ class GpuMachines(CpuMachines):
     gpus_per_core: float  # a few simulated cores may stand for many real ones
     slots: int = 0  # games that a process plays at a time, at most; 0: games take no time
     model: str = "NVIDIA GeForce RTX 4090"
-    cores_per_gpu: float = inf  # each selfplay process needs one, so too few leave the GPU idle
+    cores_per_gpu: float = inf  # selfplay searches on them, so too few leave the GPU idle
 
     def position_s(self, work: Workload) -> float:
         return cost_model.batch_s(self.model, work.board, work.size, FULL_BATCH) / FULL_BATCH
@@ -186,7 +187,7 @@ def _gpu_load(model: str, work: Workload, processes: int) -> float:
 
 @cache
 def _processes(model: str, work: Workload) -> int:
-    """The selfplay processes that a node starts to fill a GPU."""
+    """The searching cores that fill a GPU."""
     return next(number for number in count(SELFPLAY_MIN) if 100 * _gpu_load(model, work, number) >= FULL_PERCENT)
 
 

@@ -33,6 +33,7 @@ def test_the_first_game_has_a_longer_deadline_from_the_start_of_the_job():
     backlog = UncountedGames(counted=0)
     backlog.add(at=10, gpu_s=5, games=0)
     backlog.add(at=20, gpu_s=5, games=0)
+    assert backlog.pop_overdue_gpu_s(2 * FIRST_GAME_S, configurations=2) == 0
     assert [backlog.pop_overdue_gpu_s(FIRST_GAME_S + at) for at in (10, 11)] == [0, 10]
 
 

@@ -146,7 +146,9 @@ def test_jobs_share_the_working_gpus_by_their_cores(fault):
     run = fleet.cluster.enqueue(training(), cores=3)
     jobs = (*report.jobs, ReportedRunningJob(job=run, fence=fleet.cluster.start_job(run, fleet.nodes[0])))
     (gpu,) = report.gpus.devices
+    assert classify(fleet, jobs=jobs) == {"gpu_unused": 0, UsefulGpuWork(GAME, 2.0): 1}, "the run has no GPU yet"
 
+    gpu = gpu.model_copy(update={"jobs": (*gpu.jobs, run)})
     shares = classify(fleet, jobs=jobs, gpus=NodeGpus(devices=(gpu, gpu.model_copy(update=fault))))
     assert shares == {"gpu_unused": 0.5, UsefulGpuWork(GAME, 2.0): 0.125, UsefulGpuWork(None): 0.375}
     assert classify(fleet, session=1) == {"starting": 1}

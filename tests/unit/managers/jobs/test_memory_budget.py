@@ -7,8 +7,8 @@ from managers.jobs.memory_budget import (
     GIB,
     GPU_SELFPLAY_BYTES,
     PLANNED_SHARE,
+    gpu_selfplay_budget,
     job_memory_budget,
-    selfplay_processes_max,
 )
 from managers.machine.resource_monitor import SLURM_CORE_BYTES
 from ringrift_core.system.resources import UsableMemory
@@ -46,16 +46,10 @@ def test_through_slurm_the_memory_of_this_machine_does_not_matter(monkeypatch):
     assert share.planned_bytes == PLANNED_SHARE * 2 * SLURM_CORE_BYTES
 
 
-@pytest.mark.parametrize(("slots", "planned_bytes"), [("auto", GPU_SELFPLAY_BYTES), (4, PLANNED_SHARE * GIB / 2)])
-def test_selfplay_on_a_gpu_plans_for_full_batches_if_the_node_limits_its_processes(monkeypatch, slots, planned_bytes):
-    monkeypatch.setattr(under_test, "usable_memory", lambda: UsableMemory(8 * GIB, 4 * GIB))
-    monkeypatch.setattr(under_test, "usable_cores", lambda: 8)
-    settings = build_settings(node={"cores": 16}, jobs={"gpu_slots_per_device": slots})
-    assert job_memory_budget("selfplay", 1, settings, on_gpu=True).planned_bytes == planned_bytes
-
-
-def test_further_gpus_leave_less_host_memory_for_selfplay_but_each_gets_a_process():
-    assert (
-        selfplay_processes_max(64 * GIB, 4) < selfplay_processes_max(64 * GIB, 2) < selfplay_processes_max(64 * GIB, 1)
-    )
-    assert selfplay_processes_max(GIB, 4) == 4
+@pytest.mark.parametrize(
+    ("host_gib", "gpus", "limit", "allowed_gib", "planned_gib"),
+    [(35, 1, "auto", 32, 24), (37, 2, "auto", 16, 12), (35, 1, 8, 8, 6), (4, 1, "auto", 4, GPU_SELFPLAY_BYTES / GIB)],
+)
+def test_the_selfplay_of_a_gpu_gets_its_part_of_what_training_leaves(host_gib, gpus, limit, allowed_gib, planned_gib):
+    budget = gpu_selfplay_budget(host_gib * GIB, gpus, build_settings(jobs={"memory_gb_max": {"selfplay": limit}}))
+    assert (budget.bytes_max, budget.planned_bytes) == (allowed_gib * GIB, planned_gib * GIB)

@@ -136,7 +136,7 @@ def test_a_broken_gpu_is_named():
         (
             12.0,
             GpuJobAllocation({0: 1}, slots=1, cores=16),
-            "with 1 job; let more jobs share it: set jobs.gpu_slots_per_device to auto",
+            "with 1 job; let selfplay use all cores: set jobs.gpu_slots_per_device to auto",
         ),
         (
             12.0,
@@ -163,7 +163,7 @@ def test_a_gpu_that_idles_although_it_has_jobs_is_named_after_minutes(
 
 def test_idle_gpus_are_one_line():
     text = describe_idle_gpus({0: 12.4, 3: 20.0}, GpuJobAllocation({0: 1, 3: 1}, slots=1, cores=16), 4)
-    assert text.startswith("2 GPUs were busy for only 12 to 20 % of the last 5 minutes with 1 job each; let more jobs")
+    assert text.startswith("2 GPUs were busy for only 12 to 20 % of the last 5 minutes with 1 job each; let selfplay")
 
 
 def test_each_broken_gpu_has_a_condition_of_its_own():

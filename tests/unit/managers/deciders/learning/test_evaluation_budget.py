@@ -25,9 +25,11 @@ from tests.support.builders.settings import build_settings
 from tests.unit.managers.deciders.snapshots import (
     make_ended_job,
     make_gauntlet,
+    make_learner,
     make_member,
     make_part,
     make_play,
+    make_rating,
     make_state,
 )
 
@@ -146,6 +148,16 @@ def test_a_match_is_owed_for_all_its_cores_until_its_learning_jobs_are_forgotten
     assert learning_owed_s(state, configured, GAME, START) == 185
     monkeypatch.setattr("managers.deciders.learning.evaluation_budget.RECENT_JOBS", 2)
     assert learning_owed_s(state, configured, GAME, START) == 5
+
+
+@pytest.mark.parametrize(("is_bundled", "judged", "pause_s"), [(True, 2, 0), (True, 3, 10), (False, 1, 10)])
+def test_no_pause_follows_the_first_gauntlets_against_the_bundled_net(is_bundled, judged, pause_s):
+    result = make_rating(2000).vs_bundled.model_copy(update={"games": 0, "wins": 0})
+    ratings = {A: make_rating(2000).model_copy(update={"vs_bundled": result})} if is_bundled else {}
+    state = make_state(
+        make_learner(champions=(A,), judged=judged, ladder_ratings=ratings), make_ended_job(make_gauntlet())
+    )
+    assert gauntlet_cooldown_s(state, GAME, 0.5, START) == pause_s
 
 
 def test_the_gauntlet_of_another_game_causes_no_pause():

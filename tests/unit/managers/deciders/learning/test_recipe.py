@@ -19,6 +19,7 @@ from managers.deciders.learning.recipe import (
 )
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
+from managers.jobs.spec_builder import GPU_PACK_S
 from managers.state.records.learners import NetStatus
 from managers.state.records.members import NodeTrustOrigin
 from ringrift_core.config.loading import load_settings
@@ -118,6 +119,11 @@ def test_searches_deepen_with_the_backlog(backlog, sims):
 
 def test_a_high_written_threshold_is_no_surplus():
     assert not plan(replace(BUNDLED, backlog=6_000_000), training={"trigger_threshold_games": 100_000}).has_surplus
+
+
+@pytest.mark.parametrize(("size", "draws"), [("nano", 5_000_000), ("small", 200_000_000)])
+def test_the_samples_that_a_fast_gpu_packs_at_once_are_not_a_backlog(size, draws):
+    assert not plan(replace(BUNDLED, size=size, draws=draws, backlog=round(40_000 * GPU_PACK_S))).has_surplus
 
 
 def test_a_run_skips_the_oldest_samples_of_a_huge_backlog():

@@ -233,6 +233,16 @@ def test_cores_that_idle_for_want_of_memory_are_told_of():
     )
 
 
+@pytest.mark.parametrize(("slots", "is_reported"), [("auto", False), (4, True)])
+def test_cores_do_not_idle_for_want_of_memory_beside_the_selfplay_that_fills_their_gpu(slots, is_reported):
+    cluster = StateBuilder("a")
+    cluster.join("a", 4, gpus=1, memory_bytes=2 * GB)
+    task = NET.model_copy(update={"games": 0})
+    cluster.start_job(cluster.enqueue(task))
+    cluster.enqueue(task)
+    assert bool(decision(cluster, slots=slots).waits) is is_reported
+
+
 def failed(cluster: StateBuilder, name: str, node: str, reason: str = "not enough memory; choose fewer slots") -> None:
     """An attempt of a job as its node tells of it, under the name of a client that only this attempt has."""
     body = Fail(job=name, fence=cluster.start_job(name, node), reason=reason, retry_after_s=5)

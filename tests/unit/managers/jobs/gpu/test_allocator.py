@@ -5,13 +5,16 @@ from dataclasses import replace
 import pytest
 
 from managers.deciders.scheduling.job_resources import job_devices_max
-from managers.jobs.gpu.allocator import COOLDOWN_S, GIB, PREEMPTION_S, GpuAllocator, describe_device_mismatch
+from managers.jobs.gpu.allocator import COOLDOWN_S, GIB, PREEMPTION_S, GpuAllocator, HostShare, describe_device_mismatch
+from managers.jobs.memory_budget import MemoryBudget
 from managers.machine.gpu_probe import Gpu
 from tests.support.builders.cluster_state import A, canary, selfplay, training
 from tests.support.builders.settings import build_settings
 from tests.support.system.threadless_loop import loop_time, threadless
 from tests.support.system.virtual_time import run_virtual
 from tests.unit.managers.jobs.test_outcome_parser import TASKS
+
+HOST_SHARE = HostShare(threads=16, memory=MemoryBudget(bytes_max=40 * GIB, planned_bytes=30 * GIB))
 
 
 class Clock:
@@ -120,13 +123,15 @@ def test_a_run_that_selfplay_has_crowded_out_does_not_start_until_selfplay_has_e
 
 
 @pytest.mark.parametrize(
-    ("slots", "host_bytes", "granted", "spills"),
-    [("auto", 8 * GIB, 2, False), ("auto", None, 4, False), (3, 8 * GIB, 3, True)],
+    ("slots", "granted", "threads", "games_gib", "spills"),
+    [("auto", [0, 1, None, None, None], 4, 39, False), (2, [0, 1, 0, 1, None], None, 19, True)],
 )
-def test_the_hosts_memory_limits_selfplay_unless_slots_are_set(slots, host_bytes, granted, spills):
-    settings = build_settings(node={"cores": 8}, jobs={"gpu_slots_per_device": slots})
-    grants = GpuAllocator.of(settings, lambda: (gpu(0),), lambda: host_bytes)
-    assert taken(grants, "selfplay1", "selfplay2", "selfplay3", "selfplay4").count(0) == granted
+def test_each_gpu_gets_one_selfplay_process_unless_slots_are_set(slots, granted, threads, games_gib, spills):
+    settings = build_settings(node={"cores": 9}, jobs={"gpu_slots_per_device": slots})
+    grants = GpuAllocator.of(settings, lambda: (gpu(0), gpu(1)))
+    assert taken(grants, *(f"selfplay{number}" for number in range(5))) == granted
+    assert getattr(grants.host_share(), "threads", None) == threads
+    assert grants.games_bytes_max("selfplay0") == games_gib * GIB
     assert grants.should_spill_to_cpu is spills
 
 
@@ -141,7 +146,7 @@ def test_the_hosts_memory_limits_selfplay_unless_slots_are_set(slots, host_bytes
     ],
 )
 def test_selfplay_waits_only_for_a_gpu_that_works_for_this_node(job, report, spills):
-    grants = GpuAllocator(lambda _: 1, Clock(), lambda: (gpu(0),), lambda: 4)
+    grants = GpuAllocator(lambda _: 1, Clock(), lambda: (gpu(0),), lambda: HOST_SHARE)
     if job != "none":
         taken(grants, job)
     grants.check_device_report(job, report)

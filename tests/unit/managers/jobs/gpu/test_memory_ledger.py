@@ -48,6 +48,8 @@ def test_memory_that_own_jobs_use_does_not_rule_out_training(ledger, reason):
         (build_ledger("training", 1, 3), "gauntlet", True),
         (build_ledger("canary", 3, 4), "gauntlet", False),
         (build_ledger("canary", 3, 5), "gauntlet", True),
+        (build_ledger("canary canary", 9, 12), "gauntlet", True),
+        (build_ledger("canary canary canary", 9, 12), "gauntlet", False),
         (build_ledger("canary", 3, None), "gauntlet", True),
         (build_ledger("canary", 3, 4), "training", True),
         (build_ledger(free_gib=0), "gauntlet", False),
@@ -60,30 +62,19 @@ def test_only_a_first_process_may_use_the_reserve_and_matches_may_displace_selfp
 
 
 @pytest.mark.parametrize(
-    ("settled", "starting", "busy_percent", "is_needed"),
-    [(2, 0, 100, True), (3, 0, None, True), (2, 1, 60, True), (2, 1, 70, False), (0, 3, 90, True), (1, 4, 1, False)],
+    ("gib", "reserve_gib", "processes", "games_gib"),
+    [(12, 3, 1, 5), (12, 6, 1, 3), (12, 3, 3, 1), (140, 3, 1, 69), (4, 3, 1, 0.25)],
 )
-def test_the_load_of_starting_selfplay_is_extrapolated(settled, starting, busy_percent, is_needed):
-    ledger = build_ledger("selfplay " * (settled + starting), full_at=1.0)
-    for grant in ledger.preemptible_grants[settled:]:
-        grant.settled_at = NOW - 1
-    ledger.record_probe(replace(ledger.gpu, busy_percent=busy_percent), NOW)
-    assert ledger.needs_more_selfplay(NOW) is is_needed
+def test_games_leave_memory_for_a_run_and_two_matches(gib, reserve_gib, processes, games_gib):
+    assert build_ledger(gib=gib, reserve_bytes=reserve_gib * GIB).games_bytes_max(processes) == games_gib * GIB
 
 
-@pytest.mark.parametrize(("busy_percent", "is_needed"), [(45, True), (85, False), (None, False)])
-def test_selfplay_starts_beside_a_run_that_leaves_its_gpu_idle(busy_percent, is_needed):
-    ledger = build_ledger("training " + "selfplay " * 3)
-    ledger.record_probe(replace(ledger.gpu, busy_percent=busy_percent), NOW)
-    assert ledger.needs_more_selfplay(NOW) is is_needed
-
-
-def test_a_short_dip_in_the_load_of_a_full_gpu_starts_no_selfplay():
-    ledger = build_ledger("selfplay " * 3)
-    ledger.record_probe(replace(ledger.gpu, busy_percent=100), NOW)
-    ledger.record_probe(replace(ledger.gpu, busy_percent=10), NOW + 1)
-    assert not ledger.needs_more_selfplay(NOW + 1)
-    assert ledger.needs_more_selfplay(NOW + 100)
+def test_the_memory_of_other_programs_is_taken_from_a_probe_without_own_processes():
+    for kinds, games_gib in (("", 5), ("selfplay", 11)):
+        ledger = build_ledger(kinds, free_gib=12)
+        ledger.record_probe(ledger.gpu, NOW)
+        assert ledger.games_bytes_max(1) == games_gib * GIB
+    assert build_ledger(gib=None).games_bytes_max(1) is None
 
 
 @pytest.mark.parametrize(("gib", "wanted_gib", "reserve_gib"), [(24, 1, 3), (24, 8, 8), (24, 20, 12), (None, 8, 3)])

@@ -1,7 +1,8 @@
-"""A node runs the selfplay that fills its GPU, makes room for training, and never moves a GPU's run to its cores."""
+"""A node runs one selfplay process on its GPU, makes room for training, and never moves a GPU's run to its cores."""
 
 import asyncio
 import json
+from collections import Counter
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -9,10 +10,10 @@ import pytest
 
 from managers.deciders.scheduling.job_resources import GPU_WAIT_S
 from managers.jobs.gpu.allocator import GpuAllocator
-from managers.jobs.gpu.memory_ledger import COOLDOWN_S, GIB, estimate_training_bytes
-from managers.jobs.gpu.selfplay_pool import REPORT_EVERY_S, ROTATION_S, SelfplayGpuPool
-from managers.jobs.memory_budget import selfplay_processes_max
+from managers.jobs.gpu.memory_ledger import COOLDOWN_S, GAMES_BYTES_MIN, GIB, estimate_training_bytes
+from managers.jobs.gpu.selfplay_pool import REPORT_EVERY_S, TURN_S, SelfplayGpuPool
 from managers.jobs.progress_summary import format_progress
+from managers.jobs.spec_builder import GPU_PACK_S
 from managers.machine.gpu_probe import Gpu
 from managers.state.commands import Assign, Enqueue
 from managers.state.ports import ExitCause, JobExit, JobUsage, LaunchError, LaunchRequest
@@ -20,18 +21,17 @@ from managers.state.records.jobs import JobStatus
 from tests.fake_gpu.cost_model import process_bytes
 from tests.support.builders.cluster_state import A, StateBuilder, selfplay, training
 from tests.support.system.threadless_loop import threadless
+from tests.unit.managers.jobs.gpu.test_allocator import HOST_SHARE
 from tests.unit.managers.jobs.test_job_manager import FakeLauncher, JobManagerHarness, run
 from tests.unit.managers.jobs.test_spec_builder import spec
 
 
 @dataclass
 class Machine:
-    """A job manager whose processes use the memory and time of one GPU, which is probed every 4 s."""
+    """A job manager whose processes use the memory of one GPU, which is probed every 4 s."""
 
     gib: int = 24
-    host_gib: int = 256
     process_gib: float = 0.6
-    process_percent: float = 1.0
     foreign_gib: float = 0.0
     exclusive: bool = False
     has_cuda: bool = True
@@ -39,8 +39,9 @@ class Machine:
     def begin(self, root, group):
         self.cluster, self.group, self.started, self.seconds = StateBuilder("a"), group, [], 0
         self.cluster.join(cores=16)
-        limit = selfplay_processes_max(self.host_gib * GIB, 1)
-        self.grants = GpuAllocator(lambda _: 16, asyncio.get_running_loop().time, lambda: (self.gpu,), lambda: limit)
+        self.grants = GpuAllocator(
+            lambda _: 16, asyncio.get_running_loop().time, lambda: (self.gpu,), lambda: HOST_SHARE
+        )
         self.node = JobManagerHarness(root, self.cluster, grants=self.grants)
 
     def processes(self, kind="selfplay"):
@@ -66,8 +67,7 @@ class Machine:
         for _ in range(int(seconds) // 4):
             count = sum(bool(child.order.gpu) for child in self.processes())
             used = self.foreign_gib + count * self.process_gib + 2 * len(self.processes("training"))
-            free, busy = int((self.gib - used) * GIB), min(100, count * self.process_percent)
-            self.gpu = Gpu(0, "RTX", "GPU-a", self.gib * GIB, free, busy, exclusive=self.exclusive)
+            self.gpu = Gpu(0, "RTX", "GPU-a", self.gib * GIB, int((self.gib - used) * GIB), exclusive=self.exclusive)
             for child in self.node.launcher.children[len(self.started) :]:
                 self.started.append(child)
                 child.emit({"event": "device", "device": (self.has_cuda and child.order.gpu) or "cpu"})
@@ -102,41 +102,47 @@ def fail(child, *events):
     child.end(ExitCause.FAILED, "the GPU failed")
 
 
-@pytest.mark.parametrize(
-    ("hardware", "expected"),
-    [
-        ({}, 12),
-        ({"process_percent": 30}, 4),
-        ({"process_percent": 22}, 5),
-        ({"gib": 8}, 7),
-        ({"host_gib": 8}, 2),
-        ({"exclusive": True}, 1),
-    ],
-)
-def test_only_the_processes_that_fill_the_gpu_and_fit_in_memory_run(simulate, hardware, expected):
+def test_one_process_gets_the_gpu_and_the_cores_and_memory_of_the_others(simulate):
     async def scenario(machine):
         name = await machine.play()
-        assert [child.order.gpu for child in machine.processes()] == ["GPU-a"] * expected
+        (request,) = (child.order for child in machine.processes())
+        assert (request.gpu, request.memory_bytes_max) == ("GPU-a", 40 * GIB)
+        fields = json.loads(request.spec)
+        assert (fields["threads"], fields["slots_max"], fields["pack_seconds"]) == (16, None, GPU_PACK_S)
+        assert (fields["memory_bytes_max"], fields["gpu_memory_bytes_max"]) == (30 * GIB, 5 * GIB)
         assert machine.node.job(name).status is JobStatus.RUNNING
-        text = format_progress("selfplay", machine.node.manager.running[name].progress)
-        assert (f"{12 - expected} processes on standby" in text) == (expected < 12)
+        assert "11 processes on standby" in format_progress("selfplay", machine.node.manager.running[name].progress)
 
-    simulate(scenario, **hardware)
+    simulate(scenario, gib=12)
 
 
-@pytest.mark.parametrize(
-    ("gib", "grown_gib", "changes", "left"),
-    [(8, 0.6, {}, 7), (8, 1.0, {}, 5), (12, 0.6, {"size": "huge", "batch": 2048}, 10)],
-)
-def test_selfplay_makes_room_only_if_it_or_the_run_has_outgrown_the_reserve(simulate, gib, grown_gib, changes, left):
+def test_selfplay_on_cores_has_one_thread_per_process(simulate):
+    async def scenario(machine):
+        await machine.play(cores=2)
+        assert [json.loads(child.order.spec)["threads"] for child in machine.processes()] == [1, 1]
+
+    simulate(scenario, foreign_gib=24)
+
+
+def test_selfplay_that_cannot_be_preempted_gets_little_gpu_memory(simulate):
+    async def scenario(machine):
+        await machine.play(cores=1, games=100)
+        assert json.loads(machine.processes()[0].order.spec)["gpu_memory_bytes_max"] == GAMES_BYTES_MIN
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize(("changes", "games_gib"), [({}, [5]), ({"size": "huge", "batch": 2048}, [5, 3])])
+def test_selfplay_restarts_with_less_memory_only_for_a_run_that_outgrows_the_reserve(simulate, changes, games_gib):
     async def scenario(machine):
         await machine.play()
-        machine.process_gib = grown_gib
+        machine.process_gib = 6.5
         await machine.train(**changes)
         assert [child.order.gpu for child in machine.processes("training")] == ["GPU-a"]
-        assert len(machine.processes()) == left
+        specs = [json.loads(child.order.spec) for child in machine.started if child.order.kind == "selfplay"]
+        assert [fields["gpu_memory_bytes_max"] / GIB for fields in specs] == games_gib
 
-    simulate(scenario, gib=gib)
+    simulate(scenario, gib=12)
 
 
 def test_selfplay_leaves_an_exclusive_gpu_for_a_run_and_returns_with_a_new_seed(simulate):
@@ -154,26 +160,15 @@ def test_selfplay_leaves_an_exclusive_gpu_for_a_run_and_returns_with_a_new_seed(
     simulate(scenario, exclusive=True)
 
 
-def test_the_load_of_paused_selfplay_starts_no_processes_after_a_run(simulate):
+def test_configurations_take_turns_on_a_gpu(simulate):
     async def scenario(machine):
-        await machine.play()
-        machine.process_percent = 21  # a run pauses selfplay only on a busy GPU
-        await machine.train()
-        machine.processes("training")[0].end()
-        await machine.wait(4)
-        assert len(machine.processes()) == 4
+        await machine.play(cores=1)
+        await machine.play(cores=1, game="square8_4p")
+        await machine.wait(TURN_S)
+        assert [json.loads(child.order.spec)["game"] for child in machine.started] == ["hex8_2p", "square8_4p"]
+        assert machine.processes() == machine.started[1:]
 
-    simulate(scenario, process_percent=30)
-
-
-def test_configurations_take_turns_on_a_full_gpu(simulate):
-    async def scenario(machine):
-        await machine.play(cores=2)
-        await machine.play(cores=2, game="square8_4p")
-        await machine.wait(ROTATION_S)
-        assert len({json.loads(child.order.spec)["game"] for child in machine.processes()}) == 2
-
-    simulate(scenario, host_gib=8)
+    simulate(scenario)
 
 
 @pytest.mark.parametrize(("hardware", "advice"), [({"foreign_gib": 22}, "nvidia-smi"), ({"has_cuda": False}, "CUDA")])
@@ -239,9 +234,9 @@ def test_the_reserve_covers_the_counted_memory_of_a_run(board, size):
     assert counted <= estimate_training_bytes(task, size, 1) <= max(3 * GIB, 2 * counted)
 
 
-def build_pool(processes_max=1):
-    gpus = (Gpu(0, "RTX", "GPU-a"),)
-    grants = GpuAllocator(lambda _: 16, asyncio.get_running_loop().time, lambda: gpus, lambda: processes_max)
+def build_pool(gpu_count=1):
+    gpus = tuple(Gpu(index, "RTX", f"GPU-{'ab'[index]}") for index in range(gpu_count))
+    grants = GpuAllocator(lambda _: 16, asyncio.get_running_loop().time, lambda: gpus, lambda: HOST_SHARE)
     return SelfplayGpuPool(grants, FakeLauncher(), lambda: 1.0)
 
 
@@ -274,7 +269,7 @@ async def test_a_process_that_cannot_be_launched_frees_its_gpu():
 
 
 @threadless
-async def test_a_preempted_process_queues_last_and_keeps_its_counts_and_cpu_time():
+async def test_a_preempted_process_keeps_its_counts_and_cpu_time():
     async def exit_after_5_cpu_seconds():
         return JobExit(ExitCause.STOPPED, 0, None, "", 5.0)
 
@@ -311,14 +306,59 @@ async def test_a_preempted_process_queues_last_and_keeps_its_counts_and_cpu_time
     assert child.stops == 0
 
 
-@pytest.mark.parametrize(("games", "revoked"), [("aaa", []), ("ab", []), ("aab", ["0"]), ("abaa", ["1"]), ("abab", [])])
+async def start_games(pool, games):
+    """Start a process for each letter, which names its configuration. Return the names of the processes."""
+    names = [f"{game}{number}" for number, game in enumerate(games)]
+    for name in names:
+        await start_process(pool, name, name[0])
+    return names
+
+
+async def list_playing_games(pool, names):
+    """Let revoked processes exit, and return the configurations that then have a GPU."""
+    for _ in range(3):
+        for name in names:
+            pool.placement(name)
+            pool.requeue_if_revoked(name)
+        await asyncio.sleep(1)
+    return [name[0] for name in names if pool.placement(name)]
+
+
+@pytest.mark.parametrize(
+    ("games", "gpu_count", "turns", "expected"),
+    [
+        ("abcdefghijkl", 1, 12, dict.fromkeys("abcdefghijkl", 1)),
+        ("abcdefghijkl", 2, 12, dict.fromkeys("abcdefghijkl", 2)),
+        ("aaaaaaab", 1, 16, {"a": 14, "b": 2}),
+        ("aabb", 2, 4, {"a": 5, "b": 3}),
+    ],
+)
 @threadless
-async def test_each_rotation_takes_one_gpu_from_a_configuration_with_more_than_its_share(games, revoked):
-    await asyncio.sleep(1000)
-    pool = build_pool(processes_max=2)
-    for number, game in enumerate(games):
-        await start_process(pool, str(number), game)
-    await asyncio.sleep(ROTATION_S - 1)
-    assert [name for name in "01" if pool.placement(name) is None] == []
-    await asyncio.sleep(1)
-    assert [name for name in "01" if pool.placement(name) is None] == revoked
+async def test_a_configuration_gets_turns_in_proportion_to_its_processes(games, gpu_count, turns, expected):
+    pool = build_pool(gpu_count)
+    names = await start_games(pool, games)
+    counts = Counter()
+    for _ in range(turns):
+        counts.update(await list_playing_games(pool, names))
+        await asyncio.sleep(TURN_S)
+    assert counts == expected
+
+
+@threadless
+async def test_the_only_configuration_keeps_its_process():
+    pool = build_pool()
+    await start_games(pool, "aaa")
+    await asyncio.sleep(TURN_S)
+    assert pool.placement("a0") == "GPU-a"
+
+
+@pytest.mark.parametrize(("played_s", "next_game"), [(0.4 * TURN_S, "b"), (0.6 * TURN_S, "a")])
+@threadless
+async def test_a_turn_that_the_leader_cuts_short_is_repeated(played_s, next_game):
+    pool = build_pool()
+    names = await start_games(pool, "aabb")
+    await asyncio.sleep(TURN_S)
+    assert await list_playing_games(pool, names) == ["b"]
+    await asyncio.sleep(played_s)
+    pool.remove("b3")
+    assert await list_playing_games(pool, names[:3]) == [next_game]
