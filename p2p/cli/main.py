@@ -234,7 +234,7 @@ def selfplay(
         list[str] | None, typer.Option(help="MODEL=SHARE: play this share of the games against MODEL (repeatable).")
     ] = None,
     processes: Annotated[
-        int | None, typer.Option(min=1, max=1024, help="Worker processes (default: one per core).")
+        int | None, typer.Option(min=1, max=1024, help="Worker processes (default: one per GPU, or else per core).")
     ] = None,
     slots: Annotated[
         int | None,

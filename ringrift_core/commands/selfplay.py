@@ -1,6 +1,6 @@
 """`ringrift selfplay`: plays games on all cores, with one single-threaded process per core and one joint report.
 
-If the machine has GPUs, the nets run on them, and the processes are assigned to them round-robin.
+If the machine has GPUs, the nets run on them, and each GPU gets one process with an equal share of the cores.
 """
 
 import json
@@ -90,12 +90,16 @@ def run_selfplay_command(
         for name in (spec.model, *(opponent.model for opponent in spec.opponents))
     ]
     make_writable_folder(spec.out)
-    default_processes = 1 if spec.deterministic else usable_cores()
     uses_net = any(evaluator.sha256 not in NET_FREE_DIGESTS for evaluator in evaluators)
     gpus = worker_gpus(device) if uses_net else ()
     del evaluators  # the workers need the memory
 
-    workers = WorkerProcesses(split_among_processes(spec, processes or default_processes), gpus=gpus)
+    cores = 1 if spec.deterministic else usable_cores()
+    default_processes = 1 if spec.deterministic else len(gpus) or cores
+    specs = split_among_processes(spec, processes or default_processes)
+    if gpus:
+        specs = [part.model_copy(update={"threads": max(1, cores // len(specs))}) for part in specs]
+    workers = WorkerProcesses(specs, gpus=gpus)
     totals = WorkerReportAggregator()
     with progress_display() as progress_line:
 

@@ -37,7 +37,8 @@ NOTES = {
         "on game, games and seed), `cpu` (text). Figures are medians over the runs."
     ),
     "ringrift selfplay": (
-        "Runs one single-threaded process per core ([job](../formats/job.md)). With `--json`: `game`, `model`, "
+        "Runs one single-threaded process per core; with a net on GPUs, one per GPU, which divide the cores "
+        "([job](../formats/job.md)). With `--json`: `game`, `model`, "
         "`sims`, `seed`, `out`, `devices` (that ran the nets), the sums of the workers' `games`, `decisions`, "
         "`samples`, `simulations`, `judged`, `cached`, `forced`, `shards`, `written_games`, `written_samples`, "
         "`written_bytes`, the smallest `batch_fill`, `distinct_per_decision`, `seconds`, `games_per_hour`, "

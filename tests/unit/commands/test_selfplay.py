@@ -76,6 +76,24 @@ def test_the_games_are_divided_among_the_processes_and_reported_together(workers
     assert (report["games"], report["seed"], report["devices"]) == (options["games"], 9, ["cpu"])
 
 
+@pytest.mark.parametrize(
+    ("gpus", "options", "threads"),
+    [
+        ("ab", {}, [4, 4]),
+        ("ab", {"processes": 3}, [3, 3, 3]),
+        ("ab", {"games": 1}, [9]),
+        ("ab", {"deterministic": True}, [1]),
+        ("", {"processes": 2}, [1, 1]),
+    ],
+)
+def test_processes_on_gpus_divide_the_cores(workers, tmp_path, monkeypatch, gpus, options, threads):
+    monkeypatch.setattr(selfplay, "NET_FREE_DIGESTS", ())  # the heuristic stands in for a net
+    monkeypatch.setattr(selfplay, "usable_cores", lambda: 9)
+    monkeypatch.setattr(selfplay, "worker_gpus", lambda _device: tuple(gpus))
+    assert run_command(tmp_path, **options) == 0
+    assert [spec.threads for spec in workers.specs] == threads
+
+
 def test_an_interrupted_run_prints_its_summary_and_exits_like_the_signal(workers, tmp_path, capsys):
     workers.signal = signal.SIGINT
     assert run_command(tmp_path, games=4, as_json=False) == 130
