@@ -6,7 +6,7 @@ which compiles them or waits while another process does. A file lock lets only o
 `compile_progress` shows every process how far it is. An entry is a kernel that Python calls.
 
 Entries share most of their kernels, and a process compiles each kernel once. So the same two processes compile all
-kernel sets, one after the other.
+kernel sets, one after the other. On a machine with a GPU, a third one compiles the missing PTX meanwhile.
 """
 
 import fcntl
@@ -18,6 +18,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, contextmanager, suppress
 from enum import StrEnum
 from functools import partial
@@ -32,6 +33,7 @@ from ringrift_core.config.environment import (
     fallback_cache_dir,
     without_secrets,
 )
+from ringrift_core.cuda_kernels import compile_for_local_gpu
 from ringrift_core.errors import InvariantError, StorageError
 from ringrift_core.game import batch  # noqa: F401 - this import and the next ones register all entries
 from ringrift_core.game.rules import jit, jit_cache
@@ -233,9 +235,15 @@ def compile_kernel_set(part: KernelSet, write: Write, should_stop: ShouldStop) -
     count = sum(len(group) for group in groups)
     folder = cache_folders()[0].parents[1]
     write(f"kernels: compiling {count} into {folder}, only once on this machine (1 to 4 minutes)")
-    if compile_in_processes(groups, write, should_stop):
-        mark_compiled(part)
-        write(f"kernels: {count} ready after {time.perf_counter() - started:.1f} s")
+    with ThreadPoolExecutor(1) as pool:
+        for_gpu = pool.submit(compile_for_local_gpu, write) if part is KernelSet.ALL else None
+        if compile_in_processes(groups, write, should_stop):
+            mark_compiled(part)
+            write(f"kernels: {count} ready after {time.perf_counter() - started:.1f} s")
+        while for_gpu is not None and not wait([for_gpu], POLL_S).done:
+            should_stop()  # shows that this process is alive
+    if for_gpu is not None:
+        for_gpu.result()
 
 
 def compile_in_processes(groups: Sequence[Sequence[str]], write: Write, should_stop: ShouldStop) -> bool:

@@ -44,10 +44,10 @@ class LiveClusterAdapter:
         node: LocalNode,
         orders: MemberAdmin,
         apis: Collection[str],
-        package: SourcePackage | None,
+        package: Callable[[], SourcePackage | None],
         observe: Callable[[], RenterObservations] | None = None,
     ) -> None:
-        """`apis` are the URLs of the providers that this node has keys for. `package` is the source that it serves."""
+        """`apis` are the URLs of the providers that this node has keys for. `package()` is what it serves."""
         self._node = node
         self._admin = orders
         self._apis = apis
@@ -112,9 +112,9 @@ class LiveClusterAdapter:
         addresses = [address for address in self._own_addresses if is_reachable_from_provider(address, self._apis)]
         if self.join_route.uses_tunnels:
             addresses = [TUNNEL_ADDRESS]
-        if not addresses or self._package is None:
+        if not addresses or (package := self._package()) is None:
             return ""
-        return f"http://{addresses[0]}/package/{self._package.digest}#sha256={self._package.digest}"
+        return f"http://{addresses[0]}/package/{package.digest}#sha256={package.digest}"
 
     @property
     def _own_addresses(self) -> tuple[str, ...]:
@@ -137,7 +137,7 @@ class LiveClusterAdapter:
         if not self._list_contacts():
             return describe_unreachable([contact.address for contact in list_voter_contacts(self._node.state)])
         if not self.package_download_url:
-            return NO_SOURCE.format(why="the node has no port" if self._package else "see its log")
+            return NO_SOURCE.format(why="the node has no port" if self._package() else "see its log")
         return ""
 
     async def _write_command(self, payload: CommandPayload) -> None:

@@ -53,13 +53,13 @@ from p2p.rental.ledger_file import LedgerFile
 from p2p.rental.proof.check_calls import MachineCheckRunner, request_machine_check
 from p2p.rental.providers.provider_factory import URLS, open_provider_client
 from p2p.rental.renter import Renter, poll_interval_s
-from p2p.rental.source_package import SourcePackage, build_source_package
+from p2p.rental.source_package import SourcePackage, build_source_package, compile_ptx_files
 from p2p.rental.traffic_poller import TrafficPoller
 from p2p.rental.tunnels import SshTunnels
 from p2p.transport.client.signed_calls import CallError
 from ringrift_core.config.environment import copy_environment
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
-from ringrift_core.errors import StorageError
+from ringrift_core.errors import CudaError, StorageError
 
 ROLE_S = 20.0  # the role is checked, or the ledger copied, at this interval
 STEP_S = 900.0  # timeout of one pass; providers are slow during outages
@@ -110,6 +110,7 @@ class RentalService:
         self._wakes = set[asyncio.Event]()  # setting these makes the services run at once
         self.renter: Renter | None = None  # set while this node has the role
         self.package: SourcePackage | None = None  # the source that rented machines download from this node
+        self._has_tried_ptx = False
         self.machine_checks = MachineCheckRunner(copy_environment())
         self._duty = node.duties.register(
             RENTAL, STEP_S, is_pending=lambda: bool(keys and self.ledger.rentals) and self.other_renting_node is None
@@ -167,8 +168,19 @@ class RentalService:
         await demote_guests_not_in_ledger(self._node, self.ledger, self._keys)
 
     async def _scale_up(self) -> None:
+        if self.renter is not None and self.package is not None and not self._has_tried_ptx:
+            await self._add_ptx_to_package()
         if self.renter is not None:
             await self.renter.scale_up()
+
+    async def _add_ptx_to_package(self) -> None:
+        """Do this only before the first order: it may take minutes, and most nodes with a key never rent."""
+        logger.info("compiling the CUDA kernels for rented machines, once per version (up to a few minutes)")
+        try:
+            self.package = await asyncio.to_thread(build_source_package, await compile_ptx_files())
+        except (CudaError, StorageError) as error:
+            logger.warning("each rented machine will have to compile the CUDA kernels itself: %s", error)
+        self._has_tried_ptx = True
 
     async def _manage_machines(self) -> None:
         if (renter := self.renter) is not None:
@@ -257,7 +269,7 @@ class RentalService:
 
     def _create_cluster_adapter(self) -> LiveClusterAdapter:
         urls = [self._provider_url(name) for name in self._keys]
-        return LiveClusterAdapter(self._node, self._admin, urls, self.package, self._collect_observations)
+        return LiveClusterAdapter(self._node, self._admin, urls, lambda: self.package, self._collect_observations)
 
     def _build_order(
         self, cluster: LiveClusterAdapter, request: MachineRequest, name: str, token: str

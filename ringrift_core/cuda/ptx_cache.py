@@ -4,11 +4,12 @@ PTX depends on the source alone, not on the machine or the GPU. So a package can
 for rented machines does.
 """
 
+import fcntl
 import hashlib
 import subprocess
 import sys
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 from ringrift_core.config.environment import cache_dir, copy_environment, without_secrets
@@ -48,10 +49,15 @@ def load_ptx(entry: Entry) -> bytes:
         with suppress(OSError):
             return path.read_bytes()
 
-    ptx = run_compiler(entry)
-    with suppress(StorageError):  # a full disk costs a recompilation, not the job
-        make_folder(cached.parent)
-        write_atomic(cached, ptx)
+    with ExitStack() as stack:
+        # One process compiles, and the others wait for its file. Without a lock or a cache, each one compiles.
+        with suppress(OSError, StorageError):
+            make_folder(cached.parent)
+            fcntl.flock(stack.enter_context((cached.parent / f"{entry.__name__}.lock").open("a")), fcntl.LOCK_EX)
+            return cached.read_bytes()
+        ptx = run_compiler(entry)
+        with suppress(StorageError):  # a full disk costs a recompilation, not the job
+            write_atomic(cached, ptx)
     return ptx
 
 

@@ -20,7 +20,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from time import monotonic
 
-from p2p.rental.source_package import build_source_package
+from p2p.rental.source_package import build_source_package, compile_ptx_files
 from ringrift_core.config.environment import cache_dir, copy_environment
 from ringrift_core.config.rental_section import DEFAULT_IMAGE
 from tests.clouds.container import PROGRAMS, Container
@@ -118,7 +118,7 @@ def make_debian(folder: Path) -> Path:
 def install(folder: Path) -> tuple[str, ...]:
     """Install this RingRift without its dependencies into a folder, and return the command that runs it from there."""
     archive = folder / "ringrift.tar.gz"
-    archive.write_bytes(build_source_package().archive)
+    archive.write_bytes(build_source_package(asyncio.run(compile_ptx_files())).archive)
     subprocess.run(
         [sys.executable, "-m", "pip", "install", "-qI", "--no-deps", f"--prefix={folder}", archive], check=True
     )
@@ -135,7 +135,7 @@ async def plays(folder: Path, provider: str) -> None:
         cloud.settings = (*(setting for setting in FIXED if "disable_local_tasks" not in setting), "node.cores=1")
         times = {"start_minutes": INSTALL_S / 60, "lag_seconds": 60}
         owner = Owner(folder / "owner", cloud, budget_dollars=5.0, max_nodes=1, **times)
-        owner.program = install(folder)
+        owner.program = await asyncio.to_thread(install, folder)
         owner.settings["profile"] = "demo"
         owner.start()
         await owner.until(lambda costs: any(machine.games for machine in costs.machines), INSTALL_S)

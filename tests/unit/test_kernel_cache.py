@@ -115,6 +115,15 @@ def compiled(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[object]:
     return groups
 
 
+@pytest.mark.usefixtures("compiled")
+@pytest.mark.parametrize(("part", "expected"), [(KernelSet.FIRST, False), (KernelSet.ALL, True)])
+def test_the_gpus_kernels_are_compiled_along_with_the_full_set(monkeypatch, part, expected):
+    monkeypatch.setattr(kernel_cache, "compile_for_local_gpu", lambda write: write("for the GPU"))
+    lines: list[str] = []
+    ensure_compiled(part, lines.append)
+    assert ("for the GPU" in lines) is expected
+
+
 def test_what_is_needed_is_compiled_once(compiled: list[object]):
     lines: list[str] = []
     for _ in range(2):

@@ -31,6 +31,11 @@ from tests.soak.harness.rented_hosts import LOOPBACK, MachineHosts
 from tests.support.system.waiting import DEADLINE_S
 
 PROGRAM = (sys.executable, "-P", "-m", "p2p")
+# Machines without GPUs need no CUDA kernels in their package, and compiling those takes minutes.
+WITHOUT_PTX = (
+    "import runpy, p2p.rental.source_package as package; package.PTX_COMMAND = ('echo', '{}'); "
+    "runpy.run_module('p2p', run_name='__main__', alter_sys=True)"
+)
 WATCH_S = 0.3
 PROMPT = MarketTimings(making_s=(0.1, 0.5), loading_s=(0.5, 1.5), listed_s=(0.0, 1.0), late_s=(0.0, 2.0))
 FIXED = ("node.disable_local_tasks=true", "node.disk_floor_gb=0", "node.metrics_port=0", "node.health_port=0")
@@ -109,7 +114,7 @@ class RentedMachines:
 class Owner:
     """The user's own node, and what the user types."""
 
-    program = PROGRAM
+    program = (sys.executable, "-P", "-c", WITHOUT_PTX)
 
     def __init__(self, folder: Path, cloud: RentedMachines, advertise: str = "", **rental: object) -> None:
         """`advertise`: the address that the node gives to others; `rental`: settings, besides short times."""

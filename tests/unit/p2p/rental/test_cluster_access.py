@@ -28,7 +28,7 @@ def build_adapter(package=PACKAGE, admin=None, observe=None, address="owner.exam
     cluster.do(InitClusterId(cluster_id="0123abcd" * 4))
     cluster.join(GUEST, raft_address="")
     node = StubNode(cluster, settings=Settings())
-    return cluster, LiveClusterAdapter(node, admin, ["https://api.example"], package, observe)
+    return cluster, LiveClusterAdapter(node, admin, ["https://api.example"], lambda: package, observe)
 
 
 @pytest.mark.parametrize(("holder", "spare_s", "may_order"), [("a", 1, True), ("a", -1, False), ("b", 1, False)])
@@ -111,4 +111,7 @@ async def test_a_node_behind_nat_is_invited_and_downloaded_from_through_its_tunn
     assert adapter.view().uses_tunnels
 
     without_port = StubNode(cluster, settings=Settings(node={"port": 0}))
-    assert "has a port" in LiveClusterAdapter(without_port, None, ["https://api.example"], PACKAGE).find_join_problem()
+    assert (
+        "has a port"
+        in LiveClusterAdapter(without_port, None, ["https://api.example"], lambda: PACKAGE).find_join_problem()
+    )

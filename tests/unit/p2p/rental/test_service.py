@@ -4,6 +4,7 @@ import asyncio
 import json
 from contextlib import AsyncExitStack, asynccontextmanager, nullcontext
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -31,7 +32,7 @@ from p2p.transport.client.signed_calls import CallError
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan, RentalSettings
 from ringrift_core.config.schema import Settings
-from ringrift_core.errors import StorageError
+from ringrift_core.errors import CudaError, StorageError
 from tests.support.builders.cluster_state import StateBuilder
 from tests.support.nodes.lone_node import StubNode
 from tests.support.system.threadless_loop import threadless
@@ -252,7 +253,7 @@ def test_nothing_is_rented_that_could_not_join(voter: str, own: str, settings: d
     cluster.do(Join(node="v", session=1, cores=1, addresses=(voter,), raft_address="v:1"))
     cluster.do(SetVoters(voters=("v",)))
     node = StubNode(cluster, settings=Settings(**settings))
-    view = LiveClusterAdapter(node, None, [RentalSettings().vast_url], SourcePackage(b"", "0" * 64)).view()
+    view = LiveClusterAdapter(node, None, [RentalSettings().vast_url], lambda: SourcePackage(b"", "0" * 64)).view()
     assert view.join_problem.partition(":")[0] == obstacle.partition(":")[0]
 
 
@@ -321,8 +322,26 @@ def owner(monkeypatch):
     monkeypatch.setattr(service_module, "open_provider_client", lambda *_: nullcontext(owner.provider))
     monkeypatch.setattr(service_module, "LedgerFile", lambda _: owner)
     monkeypatch.setattr(service_module, "copy_environment", dict)
-    monkeypatch.setattr(service_module, "build_source_package", lambda: SourcePackage(b"archive", "abc"))
+    monkeypatch.setattr(service_module, "build_source_package", lambda ptx="": SourcePackage(b"archive", f"abc{ptx}"))
+    monkeypatch.setattr(service_module, "compile_ptx_files", AsyncMock(return_value=""))
     return owner
+
+
+@pytest.mark.parametrize(("outcome", "digest"), [("def", "abcdef"), (CudaError("no NVPTX"), "abc")])
+@threadless
+async def test_the_kernels_are_compiled_once_before_the_first_order(owner, caplog, outcome, digest):
+    compiler = service_module.compile_ptx_files
+    compiler.side_effect = [outcome]
+    service = await owner.start(
+        build_ledger(plan=plan_with(budget_dollars=0.0)), source=None, vast_url="https://api.example"
+    )
+    compiler.assert_not_called()
+    async with owner.running():
+        await service.set_budget(BudgetChangeRequest(budget_dollars=10.0))
+        await asyncio.sleep(600)
+    compiler.assert_called_once()
+    assert {order.environment["RENTAL_SHA256"] for order in owner.provider.orders} == {digest}
+    assert ("no NVPTX" in caplog.text) == (digest == "abc")
 
 
 @threadless

@@ -1,6 +1,8 @@
 """The package that a node serves; tests/soak/rented_from_node.py installs it on a rented machine."""
 
+import asyncio
 import io
+import json
 import shutil
 import tarfile
 from pathlib import Path
@@ -9,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 from p2p.rental import source_package
-from ringrift_core.errors import StorageError
+from ringrift_core.errors import CudaError, StorageError
 from tests.tidy import ROOT
 
 
@@ -50,3 +52,22 @@ def test_an_installed_release_takes_the_installer_from_its_shared_files(tmp_path
     monkeypatch.setattr(source_package.metadata, "files", lambda _: installed)
     with tarfile.open(fileobj=io.BytesIO(source_package.build_source_package().archive)) as archive:
         assert archive.getnames() == ["LICENSE", "pyproject.toml"]
+
+
+def test_the_package_brings_the_compiled_kernels_as_package_data(tmp_path, monkeypatch):
+    name = "ringrift_core/cuda/ptx/play-0123.ptx"
+    monkeypatch.setattr(source_package, "PTX_COMMAND", ("echo", json.dumps({name: "code"})))
+    monkeypatch.setattr(source_package, "ROOT", tmp_path)
+    (tmp_path / "deploy").mkdir()
+    shutil.copy(ROOT / "pyproject.toml", tmp_path)
+    package = source_package.build_source_package(asyncio.run(source_package.compile_ptx_files()))
+    with tarfile.open(fileobj=io.BytesIO(package.archive)) as archive:
+        archive.extractall(tmp_path, filter="data")
+    assert (tmp_path / name).read_text() == "code"
+    assert source_package.build_source_package() == package
+
+
+def test_the_compilers_error_is_raised(monkeypatch):
+    monkeypatch.setattr(source_package, "PTX_COMMAND", ("sh", "-c", "echo first >&2; echo no NVPTX >&2; exit 1"))
+    with pytest.raises(CudaError, match=r"^no NVPTX$"):
+        asyncio.run(source_package.compile_ptx_files())
