@@ -49,6 +49,7 @@ from ringrift_core.search.kernels import (  # noqa: F401
     winning_steps,
 )
 from ringrift_core.selfplay.kernels import replay  # noqa: F401
+from ringrift_core.training.kernels import batches  # noqa: F401
 
 FIRST_GAMES = (
     ("score_decisions", "apply_many", "replay_games", "rank_many", "hash_many"),

@@ -63,7 +63,8 @@ def _to_cpu_argument(kind: Any, value: Any) -> object:  # noqa: ANN401 - numba h
         return value
     _check_tensor(kind, value)
     array = value.numpy()
-    array.flags.writeable = kind.mutable  # or numba would compile the entry for another type
+    if not kind.mutable:
+        array.flags.writeable = False  # or numba would compile the entry for another type
     return jit.as_kernel_arg(array)
 
 

@@ -46,9 +46,10 @@ from ringrift_core.training.autotune import (
     make_benchmark_source,
     tune_training_settings,
 )
-from ringrift_core.training.loading.batch_feed import choose_loader_count, open_batch_feed
-from ringrift_core.training.loading.batch_stream import SampleStream
+from ringrift_core.training.loading.batch_feed import open_batch_feed
+from ringrift_core.training.loading.batch_stream import CPU_CACHE_BYTES, GPU_CACHE_BYTES, SampleStream, StreamCache
 from ringrift_core.training.loading.tensors import Batch, BatchTensorBuilder
+from ringrift_core.training.loading.window_cache import WindowCache
 from ringrift_core.training.losses import Losses
 from ringrift_core.training.process_rank import Rank
 from ringrift_core.training.replay_window.shard_selector import ShardSelector
@@ -70,6 +71,7 @@ VALIDATION_BATCH = 256
 # A window with this many samples, plus this many batches, is not loaded in advance to check that it fills a batch.
 AMPLE_SAMPLES = 20_000
 AMPLE_BATCHES = 8
+GPU_REPLAY_THREADS_MAX = 4  # more would mostly wait for the GIL, and take it from the thread that launches the steps
 REPORT_EVERY_S = 1.0
 ELAPSED_MIN_S = 1e-3  # lower limit on the time that a rate is divided by
 
@@ -105,6 +107,7 @@ class TrainingSession:
         self._device = rank_device(spec)
         self._cores = max(1, spec.threads // rank.local_rank.world_size)
         self._store = ShardReader(spec.data)
+        self._cache: StreamCache = WindowCache(CPU_CACHE_BYTES if self._device.type == "cpu" else GPU_CACHE_BYTES)
         self._parent = None if spec.parent is None else load_checkpoint(spec.parent, self._key)
         self._net = self._build_initial_net()
         self._window = self._load_or_create_window(given)
@@ -162,7 +165,7 @@ class TrainingSession:
         sample_source = make_benchmark_source(self._make_sample_stream(self._window), self._builder)
         rank_batch = spec.batch // rank.world_size
         benchmark = TrainingStepBenchmark(self._net, self._device, rank_batch, sample_source, pause_other_gpu_jobs)
-        threads = self._cores if self._device.type == "cpu" else 1  # with a GPU, cores are for loaders
+        threads = self._cores if self._device.type == "cpu" else 1  # with a GPU, cores replay the window
         tuned = tune_training_settings(
             benchmark, TuningOptions(spec.precision, threads), spec.out / run_folder.TUNED_FILE
         )
@@ -192,9 +195,8 @@ class TrainingSession:
     @contextmanager
     def open_batches(self) -> Iterator[Iterator[Batch]]:
         """Provide this rank's batches from the stream's cursor on. Other jobs yield the GPU while they are taken."""
-        loaders = choose_loader_count(self._device, self._cores)
         lease = GpuPriorityLease(read_busy_percent=lambda: cuda_devices.gpu_busy_percent(self._device))
-        with open_batch_feed(self._stream, self._builder, self._rank, self.trainer.step_number, loaders) as batches:
+        with open_batch_feed(self._stream, self._builder, self._rank, self.trainer.step_number) as batches:
             # Selfplay's share of the GPU is adjusted by the step time. With several ranks, other GPUs affect that time
             # too, so selfplay pauses completely.
             yield lease.renew_per_batch(batches, shared=self._rank.world_size == 1)
@@ -391,8 +393,10 @@ class TrainingSession:
 
     def _make_sample_stream(self, window: ReplayWindow) -> SampleStream:
         spec = self._spec
-        threads = self._cores if self._device.type == "cpu" else 1
-        return SampleStream(self._store, window, spec.batch, spec.seed, spec.root_share, threads=threads)
+        threads = self._cores if self._device.type == "cpu" else min(self._cores, GPU_REPLAY_THREADS_MAX)
+        return SampleStream(
+            self._store, window, spec.batch, spec.seed, spec.root_share, threads=threads, cache=self._cache
+        )
 
     def _write_or_check_run_json(self) -> str:
         """Write `run.json` unless it exists, and return its digest.

@@ -140,7 +140,8 @@ class BoardGrid(nn.Module):
 class Stem(nn.Module):
     """The first layer: a linear map of the global features plus a 1x1 convolution over the planes.
 
-    The convolution is a table lookup from the raw cell fields, without building the planes (input_features.py).
+    Except in training, the convolution is a table lookup from the raw cell fields, without building the planes
+    (input_features.py).
     """
 
     planes: Tensor  # the planes that each value of each cell field sets
@@ -177,8 +178,12 @@ class Stem(nn.Module):
         """Embed raw cell fields [k, fields, cells] and the global features `vector` as [k, cells, channels]."""
         fields = cells[:, : len(self.last)].permute(0, 2, 1)  # without the fields of later net versions
         rows = torch.minimum(fields, self.last) + self.start
-        table = self.planes @ self.cells.weight.t()
-        summed = F.embedding_bag(rows.reshape(-1, rows.shape[2]), table, mode="sum")
+        bags = rows.reshape(-1, rows.shape[2])
+        if torch.is_grad_enabled() and self.cells.weight.requires_grad:
+            # The gradient of a table would have to sort all lookups; that of a product is another product.
+            summed = self.cells(F.embedding_bag(bags, self.planes, mode="sum"))
+        else:
+            summed = F.embedding_bag(bags, self.planes @ self.cells.weight.t(), mode="sum")
         features: Tensor = summed.view(rows.shape[0], rows.shape[1], -1) + self.globals(vector)[:, None]
         return features
 
@@ -188,6 +193,8 @@ class PolicyHead(nn.Module):
 
     PLACE and ELIM ids read a plane at their cell; LINE and REGION ids take the mean of a plane over their cells. RAY
     ids use the product of a source and a destination vector, SPECIAL ids a linear map of the pooled features.
+
+    What needs a gradient is read with `index_select`: on a GPU, the gradient of `x[indices]` sorts the indices.
     """
 
     place_of: Tensor  # by id: where its logit is among a position's outputs
@@ -255,7 +262,8 @@ class PolicyHead(nn.Module):
         places = torch.cat([2 * (row + self.ray_from[ray]), 2 * (row + self.ray_to[ray]) + 1])
         source, landing = ends.index_select(0, places).view(2, len(ray), RAY_WIDTH).unbind()
         # The logit is the scaled dot product of the two vectors, plus a bias for the ray's direction and length.
-        ray_logits = (source * landing).sum(1) * RAY_WIDTH**-0.5 + self.reach.float()[self.ray_bias[ray]]
+        bias = self.reach.float().index_select(0, self.ray_bias[ray])
+        ray_logits = (source * landing).sum(1) * RAY_WIDTH**-0.5 + bias
         return logits.index_add(0, inputs.rays, ray_logits)
 
     def _add_multi_cell_logits(
@@ -267,7 +275,7 @@ class PolicyHead(nn.Module):
         channel = self.place_of[ids[inputs.member_of]] % self.planes
         place = rows[inputs.member_of] * flat.shape[1] + inputs.member_cell * self.planes + channel
         sizes = torch.zeros_like(logits).index_add(0, inputs.member_of, torch.ones_like(place, dtype=logits.dtype))
-        return logits.index_add(0, inputs.member_of, flat.view(-1)[place] / sizes[inputs.member_of])
+        return logits.index_add(0, inputs.member_of, flat.view(-1).index_select(0, place) / sizes[inputs.member_of])
 
 
 class Net(nn.Module):

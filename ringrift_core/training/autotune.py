@@ -96,6 +96,8 @@ class TrainingStepBenchmark:
                 cuda_devices.synchronize(self.device)
 
         step(*warm_up_batch)  # loading kernels takes seconds, in which others can still use the device
+        if on_gpu:
+            step(*warm_up_batch)  # records the graph
         with self.quiet():
             speed = measure_throughput(partial(step, *sample), rows, warm_up=lambda: None)
         return TunedSettings(precision, self.batch, speed, threads)

@@ -41,13 +41,14 @@ class CpuMuon(Muon):
             arguments: list[Any] = [*arrays, step_number, *options]
             update_with_adamw(*arguments)
 
-    def _update_matrices(self, weights: list[Any], rate: float, decay: float) -> None:
+    def _update_matrices(self, weights: list[Any], group: ParamGroup) -> None:
+        rate = group["lr"]
         _, momenta = self._get_or_init_moments(weights, "exp_avg")
         tasks = []
         for weight, momentum in zip(weights, momenta, strict=True):
             shape = (weight.shape[0], weight.shape[1:].numel())
             tasks.append([tensor.numpy().reshape(shape) for tensor in (weight, weight.grad, momentum)])
-        kept_share = 1.0 - rate * decay
+        kept_share = 1.0 - rate * group["weight_decay"]
 
         def update(arrays: list[Any]) -> None:
             matrix, gradient, momentum = arrays

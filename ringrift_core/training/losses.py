@@ -10,9 +10,11 @@ import torch.nn.functional as F  # noqa: N812 - its usual name
 from torch import Tensor
 
 from ringrift_core.nn.net import NetInputs, NetOutputs
+from ringrift_core.training.kernels.batches import PADDING
 from ringrift_core.training.loading.tensors import TrainingTargets
 
 FINISH_WEIGHT = 2.0
+PADDING_LOGIT = -1e30  # has a probability of 0, and a finite logarithm
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +33,8 @@ def compute_losses(
 ) -> Losses:
     """Compute the losses of a batch. `outputs` must include the auxiliary heads."""
     assert outputs.ownership is not None and outputs.score is not None  # noqa: PT018
-    policy = policy_loss(outputs.logits, inputs.counts, targets.policy)
+    logits = outputs.logits.masked_fill(targets.policy == PADDING, PADDING_LOGIT)
+    policy = policy_loss(logits, inputs.counts, targets.policy.clamp(min=0))
     value = -(targets.value * torch.log_softmax(outputs.win, 1)).sum(1).mean()
     ownership = F.cross_entropy(outputs.ownership, targets.ownership)
     score = F.smooth_l1_loss(outputs.score, targets.score)
@@ -54,5 +57,5 @@ def policy_loss(logits: Tensor, counts: Tensor, target: Tensor) -> Tensor:
     row_maxima = row_maxima.scatter_reduce(0, rows, logits.detach(), "amax")
     shifted = logits - row_maxima[rows]
     log_sums = torch.zeros_like(row_maxima).index_add(0, rows, shifted.exp()).log()
-    log_policy = shifted - log_sums[rows]
+    log_policy = shifted - log_sums.index_select(0, rows)
     return -(target * log_policy).sum() / len(counts)

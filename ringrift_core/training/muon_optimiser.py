@@ -34,11 +34,25 @@ class Muon:
     It is not a torch.optim.Optimizer: those import torch._dynamo, which takes as long as importing torch itself.
     """
 
-    def __init__(self, groups: Iterable[ParamGroup], **defaults: object) -> None:
-        """Each group needs `params`, `lr` and `weight_decay`; `defaults` apply to groups without their own value."""
+    def __init__(self, groups: Iterable[ParamGroup], *, recordable: bool = False, **defaults: object) -> None:
+        """Each group needs `params`, `lr` and `weight_decay`; `defaults` apply to groups without their own value.
+
+        A CUDA graph can record the steps of a `recordable` optimiser. It keeps its step counters beside the weights,
+        and has one learning rate, which `set_rate` must set.
+        """
         self.param_groups: list[ParamGroup] = [{**ADAMW, **defaults, **group} for group in groups]
         self.state: dict[Tensor, dict[str, Tensor]] = {}
         self._weights: list[Tensor] = [weight for group in self.param_groups for weight in group["params"]]
+        self._device_rate = self._weights[0].new_zeros(()) if recordable else None
+        # Otherwise the counters are on the CPU, so that reading them does not wait for the GPU.
+        self._counter_device = self._weights[0].device if recordable else torch.device("cpu")
+
+    def set_rate(self, rate: float) -> None:
+        """Set the learning rate of all groups."""
+        for group in self.param_groups:
+            group["lr"] = rate
+        if self._device_rate is not None:
+            self._device_rate.fill_(rate)
 
     def zero_grad(self) -> None:
         """Drop all gradients."""
@@ -51,7 +65,7 @@ class Muon:
         for group in self.param_groups:
             weights = [weight for weight in group["params"] if weight.grad is not None]
             if group.get("muon"):
-                self._update_matrices(weights, group["lr"], group["weight_decay"])
+                self._update_matrices(weights, group)
             else:
                 self._update_adamw(weights, group)
 
@@ -72,8 +86,7 @@ class Muon:
         for number, moments in saved["state"].items():
             weight = weights[number]
             self.state[weight] = {name: moment.to(weight) for name, moment in moments.items() if name != "step"}
-            # Keep the step counter on the CPU, so that reading it does not wait for the GPU.
-            self.state[weight]["step"] = torch.tensor(float(moments["step"]))
+            self.state[weight]["step"] = torch.tensor(float(moments["step"]), device=self._counter_device)
 
         for own_group, group in zip(self.param_groups, groups, strict=True):
             own_group.update(group, params=own_group["params"])
@@ -82,7 +95,8 @@ class Muon:
         """Return a list of the weights' step counters, then a list for each named moment. New ones start at zero."""
         for weight in weights:
             if weight not in self.state:  # AdamW loads only states that have a step
-                self.state[weight] = {"step": torch.zeros(()), **{name: torch.zeros_like(weight) for name in names}}
+                step = torch.zeros((), device=self._counter_device)
+                self.state[weight] = {"step": step, **{name: torch.zeros_like(weight) for name in names}}
         return [[self.state[weight][name] for weight in weights] for name in ("step", *names)]
 
     def _update_adamw(self, weights: list[Any], group: ParamGroup) -> None:
@@ -90,17 +104,22 @@ class Muon:
         gradients = [weight.grad for weight in weights]
         beta1, beta2 = group["betas"]
         options = {name: group[name] for name in ("lr", "weight_decay", "eps", "amsgrad", "maximize")}
+        if self._device_rate is not None:
+            options.update(lr=self._device_rate, fused=True, capturable=True)
         adamw(weights, gradients, means, squares, [], steps, beta1=beta1, beta2=beta2, **options)
 
-    def _update_matrices(self, weights: list[Any], rate: float, decay: float) -> None:
+    def _update_matrices(self, weights: list[Any], group: ParamGroup) -> None:
+        rate = group["lr"] if self._device_rate is None else self._device_rate
+        if weights:
+            torch._foreach_mul_(weights, 1 - rate * group["weight_decay"])  # decoupled weight decay
         by_shape = defaultdict(list)
         for weight in weights:
             by_shape[weight.shape].append(weight)
         for same_shape in by_shape.values():
             for first in range(0, len(same_shape), STACK_MAX):
-                self._update_muon(same_shape[first : first + STACK_MAX], rate, decay)
+                self._update_muon(same_shape[first : first + STACK_MAX], rate)
 
-    def _update_muon(self, weights: list[Any], rate: float, decay: float) -> None:
+    def _update_muon(self, weights: list[Any], rate: float | Tensor) -> None:
         """Update weights of one shape; a convolution counts as a matrix [output, input and tap]."""
         _, momenta = self._get_or_init_moments(weights, "exp_avg")
         gradients = [weight.grad for weight in weights]
@@ -112,8 +131,7 @@ class Muon:
 
         # The entries of an orthogonal matrix have an RMS of 1 / sqrt(longer side). Rescale them to UPDATE_RMS.
         scale = UPDATE_RMS * max(updates.shape[1:]) ** 0.5
-        torch._foreach_mul_(weights, 1 - rate * decay)  # decoupled weight decay
-        torch._foreach_add_(weights, updates.reshape(nesterov.shape).unbind(), alpha=-rate * scale)
+        torch._foreach_sub_(weights, (updates * (rate * scale)).reshape(nesterov.shape).unbind())
 
 
 def orthogonalise(matrices: Tensor) -> Tensor:

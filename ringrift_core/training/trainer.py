@@ -1,7 +1,8 @@
 """Trains one net with one optimiser, one step at a time, in micro-batches if memory is short.
 
 Every loss is a mean over samples, so the gradients of micro-batches, weighted by their shares of the samples, sum to
-those of the whole batch, apart from rounding.
+those of the whole batch, apart from rounding. On a GPU a step is a CUDA graph, unless the host must decide something
+within it: in fp16, with several ranks, and with micro-batches.
 
 The published weights are an exponential moving average of the trained ones. Nothing here draws random numbers or reads
 the clock: the same net, settings and batches give the same weights, on one thread bit for bit.
@@ -16,12 +17,14 @@ from itertools import pairwise
 from math import cos, pi
 from typing import Any
 
+import numpy as np
 import torch
 import torch.distributed as dist
 from torch import Tensor, nn
 from torch.nn.parallel import DistributedDataParallel
 
 from ringrift_core.config.hyperparameters import Hyperparameters
+from ringrift_core.errors import CudaError
 from ringrift_core.fallback_reports import ComputeFallback
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.rules import jit
@@ -30,11 +33,11 @@ from ringrift_core.nn.backends.gpu_transfer import tensor_device_name
 from ringrift_core.nn.net import Net, NetInputs, NetOutputs
 from ringrift_core.training.cpu_gradients import CpuGradients
 from ringrift_core.training.cpu_muon import CpuMuon
-from ringrift_core.training.loading.batch_encoder import sample_offsets
 from ringrift_core.training.loading.tensors import TrainingTargets
 from ringrift_core.training.losses import Losses, compute_losses
 from ringrift_core.training.mixed_precision import MixedPrecision
 from ringrift_core.training.muon_optimiser import Muon
+from ringrift_core.training.step_graph import StepGraph
 
 GRAD_NORM_MAX = 2.0
 WARMUP_STEPS = 100
@@ -110,9 +113,13 @@ class Trainer:
             ignore(self._forward, constants)  # type: ignore[no-untyped-call]
             self._forward = DistributedDataParallel(self._forward, gradient_as_bucket_view=True)
 
+        is_recordable = supports_graphs(self._weights[0]) and not (distributed or fp16)
+        self._graph = StepGraph(self._weights[0].device) if is_recordable else None
         groups = parameter_groups(self.net, settings.weight_decay)
         optimiser_class = Muon if needs_autograd else CpuMuon
-        self._optimiser = optimiser_class(groups, lr=settings.learning_rate, betas=ADAMW_BETAS)
+        self._optimiser = optimiser_class(
+            groups, recordable=is_recordable, lr=settings.learning_rate, betas=ADAMW_BETAS
+        )
 
     @property
     def device_name(self) -> str:
@@ -124,20 +131,40 @@ class Trainer:
     ) -> Losses:
         """Make one optimiser step on a batch, and return its detached losses.
 
-        `starts` is the batch's `sample_offsets`. With it, the step does not wait for the GPU, except in fp16. `rate`
-        overrides the scheduled learning rate.
+        `starts` is the batch's `sample_offsets`, which saves reading them from the GPU if the batch must be split.
+        `rate` overrides the scheduled learning rate.
         """
         self.learning_rate = self.learning_rate_at(self.step_number) if rate is None else rate
-        for group in self._optimiser.param_groups:
-            group["lr"] = self.learning_rate
+        self._optimiser.set_rate(self.learning_rate)
+        losses = self._step_in_graph(inputs, targets) or self._step_without_graph(inputs, targets, starts)
+        self.step_number += 1
+        self._update_ema()
+        return losses
 
+    def _step_in_graph(self, inputs: NetInputs, targets: TrainingTargets) -> Losses | None:
+        """Update the weights through the CUDA graph. Return None if there is none, or if it has to be given up."""
+        if self._graph is None:
+            return None
+        try:
+            return Losses(*self._graph.run(self._recordable_step, inputs, targets).unbind())
+        except (CudaError, torch.OutOfMemoryError) as error:
+            message = "training steps cannot run as a CUDA graph, which makes those of a small net slower: %s"
+            logger.warning(message, str(error).partition("\n")[0], extra=ComputeFallback.KERNELS.log_extra)
+        self._graph = None
+        return None
+
+    def _recordable_step(self, inputs: NetInputs, targets: TrainingTargets) -> Tensor:
+        """Update the weights for a whole batch, and return its losses as one tensor."""
+        self._optimiser.zero_grad()
+        losses = self._accumulate_gradients(self._forward, inputs, targets, 1.0)
+        self._precision.step_unless_overflow(self._optimiser, self._weights, GRAD_NORM_MAX)
+        return torch.stack([getattr(losses, field.name) for field in fields(Losses)])
+
+    def _step_without_graph(self, inputs: NetInputs, targets: TrainingTargets, starts: IntArray | None) -> Losses:
         losses = self._compute_gradients(inputs, targets, starts)
         # After an overflow in fp16, repeat the batch with a lower loss scale.
         while not self._precision.step_unless_overflow(self._optimiser, self._weights, GRAD_NORM_MAX):
             losses = self._compute_gradients(inputs, targets, starts)
-
-        self.step_number += 1
-        self._update_ema()
         return losses
 
     def learning_rate_at(self, step: int) -> float:
@@ -215,7 +242,7 @@ class Trainer:
     def has_finite_weights(self) -> bool:
         """True when every weight is a finite number, in the net and in the average."""
         weights = (*self.net.parameters(), *self.average.parameters())
-        return bool(torch.stack([weight.detach().isfinite().all() for weight in weights]).all())
+        return bool(torch.cat([weight.detach().flatten() for weight in weights]).isfinite().all())
 
     def state_dict(self) -> dict[str, Any]:
         """Return everything that a resumed run needs, in a form that does not depend on the device."""
@@ -243,6 +270,8 @@ class Trainer:
                 if moment.ndim == CONVOLUTION_DIMS == weight.ndim:
                     moments[name] = moment.contiguous(memory_format=self._format)
         self.step_number = int(state["step"])
+        if self._graph is not None:  # it would update the former moments
+            self._graph = StepGraph(self._weights[0].device)
 
     def _compute_losses(self, outputs: NetOutputs, inputs: NetInputs, targets: TrainingTargets) -> Losses:
         ownership_weight = self.settings.ownership_weight
@@ -268,7 +297,7 @@ def split_micro_batches(
         yield inputs, targets, 1.0
         return
     if starts is None:
-        starts = sample_offsets({name: getattr(inputs, name).cpu().numpy() for name in ("counts", "rays", "member_of")})
+        starts = sample_offsets(inputs)
 
     batch_size = len(inputs.counts)
     ends = [batch_size * number // count for number in range(count + 1)]
@@ -292,6 +321,18 @@ def split_micro_batches(
             finish=targets.finish[first:last],
         )
         yield part, part_targets, (last - first) / batch_size
+
+
+def sample_offsets(inputs: NetInputs) -> IntArray:
+    """Return the offsets of a batch's samples into its legal ids, rays and members, [3, samples + 1]."""
+    counts, rays, member_of = (tensor.cpu().numpy() for tensor in (inputs.counts, inputs.rays, inputs.member_of))
+    ids = np.concatenate([[0], np.cumsum(counts)])
+    return np.stack([ids, np.searchsorted(rays, ids), np.searchsorted(member_of, ids)])
+
+
+def supports_graphs(weight: Tensor) -> bool:
+    """Whether the device that holds a weight has CUDA graphs."""
+    return weight.is_cuda
 
 
 def agree_on_fp16(*, wanted: bool) -> bool:

@@ -149,7 +149,7 @@ def measure_training_speeds(spec: NetBenchmarkSpec, net: Net, device: torch.devi
     key = ConfigKey.parse(spec.game)
     reader = ShardReader((spec.shards,))
     stream = SampleStream(reader, build_replay_window(reader, key, datetime.now(UTC), None), spec.batch, 1, 0.0)
-    with open_batch_feed(stream, BatchTensorBuilder(key, device), Rank(), 0, loaders=0) as feed:
+    with open_batch_feed(stream, BatchTensorBuilder(key, device), Rank(), 0) as feed:
         ready_batches = list(itertools.islice(feed, READY))
 
     speeds = {}

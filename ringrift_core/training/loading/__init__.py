@@ -1,1 +1,1 @@
-"""Turns the replay window into batches, in the trainer or in loaders. Open first: batch_feed.py."""
+"""Turns the replay window into batches on the device that trains. Open first: batch_feed.py."""

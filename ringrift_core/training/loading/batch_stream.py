@@ -4,11 +4,14 @@ A pass goes through the window's segments (a few games of one shard each) in ran
 time. The samples of a block are replayed into memory, repeated by their weights, shuffled and cut into batches.
 So a batch mixes games of the whole window while memory holds only one block, and a cursor of three numbers is enough to
 resume a run.
+
+The stream keeps the shards that it has inflated, as far as its cache allows, because each block takes only a small part
+of a shard. If the whole window fits in the cache when it is replayed, each segment is replayed only once.
 """
 
-from collections.abc import Iterable, Iterator
+from collections import defaultdict
+from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
-from itertools import chain, groupby
 
 import numpy as np
 import numpy.typing as npt
@@ -21,6 +24,7 @@ from ringrift_core.nn.architecture_presets import FINISH_ROUNDS
 from ringrift_core.selfplay.samples import Int8Array, Samples
 from ringrift_core.selfplay.shard_io import Shard
 from ringrift_core.system.worker_threads import map_in_threads
+from ringrift_core.training.loading.window_cache import WindowCache, count_array_bytes
 from ringrift_core.training.replay_window.window_builder import ReplayWindow, ShardReader, WindowShard
 
 IntArray = npt.NDArray[np.int64]
@@ -35,7 +39,11 @@ VALIDATION_SAMPLES = 4_096
 # The share of the sampling weight that is equal for all samples. The rest is proportional to surprise, as in KataGo.
 WEIGHT_EVEN = 0.5
 WEIGHT_MAX = 4.0
-ALL = slice(None)
+# Host memory for the window. On the small boards, a sample takes about 0.1 kB inflated and 1.2 kB replayed. Replaying
+# is a twentieth of the work of a CPU, but would hold up a GPU.
+CPU_CACHE_BYTES = 128 << 20
+GPU_CACHE_BYTES = 1 << 30
+REPLAYED_CACHE_SHARE = 0.85  # the rest is for the shards
 REPEATS_MAX = 8  # all copies of a position in a block, as in openings, together weigh at most this many samples
 
 
@@ -105,10 +113,22 @@ class ShuffledBlock:
         """The number of full batches."""
         return len(self.draws) // self.batch
 
-    def get_batch(self, number: int, which: slice = ALL) -> TrainingSamples:
-        """Return batch `number` of the block, or only its slice `which`."""
-        indices = self.draws[number * self.batch : (number + 1) * self.batch]
-        return self.samples.select(indices[which])
+    @property
+    def batch_draws(self) -> IntArray:
+        """The sample numbers of each full batch, [batches, batch]."""
+        return self.draws[: len(self) * self.batch].reshape(len(self), self.batch)
+
+
+@dataclass(frozen=True, slots=True)
+class InflatedShard:
+    """A shard in memory, and which of its games serve which purpose. Duplicate games serve neither."""
+
+    shard: Shard
+    is_for_training: npt.NDArray[np.bool_]  # [games]
+    is_for_validation: npt.NDArray[np.bool_]  # [games]
+
+
+StreamCache = WindowCache[str | tuple[str, int], InflatedShard | TrainingSamples]  # by digest; by digest and first game
 
 
 @dataclass(slots=True)
@@ -122,6 +142,8 @@ class SampleStream:
     root_share: float  # weight of the search's value in the value target; see `td_value_targets`
     cursor: StreamCursor = field(default_factory=StreamCursor)
     threads: int = 1  # threads that may prepare batches; the batches do not depend on it
+    # Only streams with the same window and `root_share` may share a cache.
+    cache: StreamCache = field(default_factory=lambda: WindowCache(CPU_CACHE_BYTES))
     blocks: int = field(init=False)  # number of blocks in one pass
     _segments: list[ShardGameRange] = field(init=False)
 
@@ -132,37 +154,34 @@ class SampleStream:
         self.blocks = max(1, min(len(self._segments), self.window.sample_count // block_size))
 
     def batches(self) -> Iterator[TrainingSamples]:
-        """Yield batches from the cursor on, without end; the cursor is moved past each batch before it is yielded.
+        """Yield the batches of `iter_blocks`; the cursor is moved past each batch before it is yielded."""
+        for start, block in self.iter_blocks():
+            for number in range(start.batch, len(block)):
+                self.cursor = replace(start, batch=number + 1)
+                yield block.samples.select(block.batch_draws[number])
+
+    def iter_blocks(self) -> Iterator[tuple[StreamCursor, ShuffledBlock]]:
+        """Yield blocks from the cursor on, without end, each with the position of its first batch that is still due.
 
         Raises StorageError if a shard differs from the one that the window lists, or if no block fills a batch.
         """
+        at = self.cursor
         empty_blocks = 0  # consecutive blocks without a full batch
         while empty_blocks < self.blocks:
-            start = self.cursor
-            block = self.load_block(start)
+            block = self.load_block(at)
             empty_blocks = 0 if len(block) else empty_blocks + 1
-            for number in range(start.batch, len(block)):
-                self.cursor = replace(start, batch=number + 1)
-                yield block.get_batch(number)
-            self.cursor = self.next_block_cursor(start)
-        raise self.too_few_samples_error()
+            yield at, block
+            at = StreamCursor(at.epoch, at.block + 1) if at.block + 1 < self.blocks else StreamCursor(at.epoch + 1)
+        raise StorageError(
+            f"the window's {self.window.sample_count} rows, without duplicates and validation games, do not fill a "
+            f"batch of {self.batch}: play more games, or choose a smaller batch"
+        )
 
     def load_block(self, at: StreamCursor) -> "ShuffledBlock":
         """Replay the block at a cursor and draw its samples. Raises StorageError if a shard cannot be used."""
         samples = self._load_training_samples(self._block_segments(at.epoch, at.block))
         rng = self._make_rng(at.epoch, at.block + 1)  # number 0 shuffles the segments
         return ShuffledBlock(samples, draw_weighted_indices(samples, rng), self.batch)
-
-    def next_block_cursor(self, at: StreamCursor) -> StreamCursor:
-        """Return the cursor at the start of the next block, which may begin a new pass."""
-        return StreamCursor(at.epoch, at.block + 1) if at.block + 1 < self.blocks else StreamCursor(at.epoch + 1)
-
-    def too_few_samples_error(self) -> StorageError:
-        """The error for a window in which no block fills a batch."""
-        return StorageError(
-            f"the window's {self.window.sample_count} rows, without duplicates and validation games, do not fill a "
-            f"batch of {self.batch}: play more games, or choose a smaller batch"
-        )
 
     def _block_segments(self, epoch: int, block: int) -> list[ShardGameRange]:
         """The segments of one block of a pass; all blocks have about the same number of them."""
@@ -172,7 +191,7 @@ class SampleStream:
     def validation_samples(self) -> TrainingSamples:
         """Load about VALIDATION_SAMPLES samples from games that are never trained on, newest shards first."""
         parts: list[TrainingSamples] = []
-        for samples in self._replay_segments(self._segments, validation=True):
+        for samples in self._replay_validation_games():
             parts.append(samples)
             if sum(map(len, parts)) >= VALIDATION_SAMPLES:
                 break
@@ -180,37 +199,53 @@ class SampleStream:
 
     def _load_training_samples(self, segments: list[ShardGameRange]) -> TrainingSamples:
         """Load the training samples of some segments, in the order of the segments."""
-        # Replay in order of shard, so that each shard is read only once. Then restore the order.
-        order = sorted(range(len(segments)), key=lambda number: segments[number].shard.sha256)
-        sorted_segments = [segments[number] for number in order]
-        by_shard = [list(group) for _, group in groupby(sorted_segments, key=lambda segment: segment.shard.sha256)]
+        # Each shard is one task, so that it is read at most once.
+        by_shard = defaultdict[str, list[ShardGameRange]](list)
+        for segment in segments:
+            by_shard[segment.shard.sha256].append(segment)
+        parts = map_in_threads(self._replay_training_games, list(by_shard.values()), self.threads)
+        parts_by_shard = dict(zip(by_shard, map(iter, parts), strict=True))
+        return concatenate_samples([next(parts_by_shard[segment.shard.sha256]) for segment in segments])
 
-        def replay(shard_segments: list[ShardGameRange]) -> list[TrainingSamples]:
-            return list(self._replay_segments(shard_segments, validation=False))
+    def _replay_training_games(self, segments: list[ShardGameRange]) -> list[TrainingSamples]:
+        """Return the training samples of each of some segments of one shard."""
+        entry = segments[0].shard
+        inflated = None
+        parts = []
+        for segment in segments:
+            part = self.cache.get((entry.sha256, segment.first))
+            if not isinstance(part, TrainingSamples):
+                inflated = inflated or self._inflate_shard(entry)
+                samples = inflated.shard.samples(segment.first, segment.last)
+                indices = np.flatnonzero(inflated.is_for_training[samples.row_of[:, 0]])
+                part = add_training_targets(samples, self._root_share_of(entry)).select(indices)
+                window_bytes = self.window.sample_count * count_array_bytes(part) / max(1, len(part))
+                if window_bytes <= REPLAYED_CACHE_SHARE * self.cache.size_bytes:
+                    self.cache.offer((entry.sha256, segment.first), part)
+            parts.append(part)
+        return parts
 
-        parts = chain.from_iterable(map_in_threads(replay, by_shard, self.threads))
-        part_by_number = dict(zip(order, parts, strict=True))
-        return concatenate_samples([part_by_number[number] for number in range(len(segments))])
+    def _replay_validation_games(self) -> Iterator[TrainingSamples]:
+        """Yield the validation samples of each segment."""
+        for entry in self.window.shards:
+            inflated = self._inflate_shard(entry)
+            for segment in split_into_segments(entry):
+                games = segment.first + np.flatnonzero(inflated.is_for_validation[segment.first : segment.last])
+                yield replay_single_games(inflated.shard, games.tolist(), self._root_share_of(entry))
 
-    def _replay_segments(self, segments: Iterable[ShardGameRange], *, validation: bool) -> Iterator[TrainingSamples]:
-        """Yield the validation or training samples of each segment. Adjacent segments of a shard share one read."""
-        for _, group in groupby(segments, key=lambda segment: segment.shard.sha256):
-            shard_segments = list(group)
-            entry = shard_segments[0].shard
+    def _inflate_shard(self, entry: WindowShard) -> InflatedShard:
+        inflated = self.cache.get(entry.sha256)
+        if not isinstance(inflated, InflatedShard):
             shard = self.store.read(entry)
-            root_share = self.root_share if entry.searched_by_net else 0.0
-            is_validation_game = np.array([int(game, 16) % VALIDATION_PARTS == 0 for game in shard.game_ids()])
-            # Duplicate games are used for neither purpose, so put them in the set that is not being loaded.
-            is_validation_game[list(entry.duplicates)] = not validation
+            is_held_out = np.array([int(game, 16) % VALIDATION_PARTS == 0 for game in shard.game_ids()])
+            is_distinct = np.ones(len(shard), np.bool_)
+            is_distinct[list(entry.duplicates)] = False
+            inflated = InflatedShard(shard, is_distinct & ~is_held_out, is_distinct & is_held_out)
+            self.cache.offer(entry.sha256, inflated)
+        return inflated
 
-            for segment in shard_segments:
-                if validation:
-                    games = segment.first + np.flatnonzero(is_validation_game[segment.first : segment.last])
-                    yield replay_single_games(shard, games.tolist(), root_share)
-                else:
-                    samples = shard.samples(segment.first, segment.last)
-                    indices = np.flatnonzero(~is_validation_game[samples.row_of[:, 0]])
-                    yield add_training_targets(samples, root_share).select(indices)
+    def _root_share_of(self, entry: WindowShard) -> float:
+        return self.root_share if entry.searched_by_net else 0.0
 
     def _make_rng(self, epoch: int, block: int) -> np.random.Generator:
         return np.random.Generator(np.random.Philox(key=philox_key(self.seed, epoch << 32 | block)))

@@ -27,20 +27,25 @@ def flag_all_stacks(geometry: Table, state: Words, views: Rows, scratch: Rows, o
         flag_stack_moves(geometry, state, stacks[i], views, scratch, out)
 
 
-@entry("g states longs longs_rows longs_rows bytes")
-def observe_tactics(geometry: Table, states: Rows, rows: Words, views: Rows, scratch: Rows, cells: Rows) -> None:
-    """Write the tactical fields after the raw ones in cells [k, fields * cells].
+@kernel
+def write_tactical_fields(geometry: Table, state: Words, views: Rows, scratch: Rows, cells: Words) -> None:
+    """Write the tactical fields of one position after the raw ones in cells [fields * cells].
 
     views [directions, cells + 1] and scratch [SCRATCH_ROWS, cells + 1] are scratch.
     """
+    out = cells[RAW_FIELDS * geometry[at.CELLS] :]
+    for j in range(len(out)):
+        out[j] = 0
+    compute_ray_views(geometry, state, views, scratch[0], scratch[1])
+    flag_sight_and_lines(geometry, state, views, scratch[0], scratch[1], out)
+    flag_all_stacks(geometry, state, views, scratch, out)
+    for side in range(2):
+        seat = (state[at.PLAYER] - 1 + side) % state[at.SEATS] + 1
+        flag_regions(geometry, state, seat, scratch, out[(flag.REGION + side) * geometry[at.CELLS] :])
+
+
+@entry("g states longs longs_rows longs_rows bytes")
+def observe_tactics(geometry: Table, states: Rows, rows: Words, views: Rows, scratch: Rows, cells: Rows) -> None:
+    """Write the tactical fields of each row to cells [k, fields * cells]."""
     for i in range(len(rows)):
-        state = states[rows[i]]
-        out = cells[i][RAW_FIELDS * geometry[at.CELLS] :]
-        for j in range(len(out)):
-            out[j] = 0
-        compute_ray_views(geometry, state, views, scratch[0], scratch[1])
-        flag_sight_and_lines(geometry, state, views, scratch[0], scratch[1], out)
-        flag_all_stacks(geometry, state, views, scratch, out)
-        for side in range(2):
-            seat = (state[at.PLAYER] - 1 + side) % state[at.SEATS] + 1
-            flag_regions(geometry, state, seat, scratch, out[(flag.REGION + side) * geometry[at.CELLS] :])
+        write_tactical_fields(geometry, states[rows[i]], views, scratch, cells[i])
