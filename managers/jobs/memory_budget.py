@@ -11,7 +11,7 @@ BYTES_MIN = {"training": 8 * GIB}  # a job of this kind may use this much on any
 DEFAULT_BYTES_MIN = 4 * GIB  # the same for all other kinds
 PLANNED_SHARE = 0.75  # share of its memory that a job plans to fill with games, which grow while they are played
 GPU_SELFPLAY_BYTES = 2_000_000_000  # host memory of a process on a GPU: its libraries, and games for full batches
-TRAINING_RESERVE_BYTES = 3 * GIB  # host memory kept for the node and for a run with its loaders
+TRAINING_RESERVE_BYTES = 3 * GIB  # host memory kept for the node and for a run with its cached window
 RANK_RESERVE_BYTES = 2 * GIB  # host memory kept for each further GPU, which may have a rank or its own run
 
 

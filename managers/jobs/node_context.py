@@ -26,8 +26,8 @@ from ringrift_core.errors import StorageError
 from ringrift_core.jobs.spec import GameRecordingSpec, GauntletSpec, SelfplaySpec
 from ringrift_core.storage import make_folder
 
-# Processes of a training run for each GPU; they use the cores of selfplay that is paused on that GPU.
-PROCESSES_PER_GPU = 4
+# Threads that replay the window of a training run, for each GPU; they use the cores of selfplay that is paused on that GPU.
+THREADS_PER_GPU = 4
 # Begins the names of jobs that are not in the state (NoQuorumSelfplay, LocalTrainingRunner); their owners remove their
 # folders.
 LOCAL_JOB_PREFIX = "own-"
@@ -121,7 +121,7 @@ class JobNodeContext:
         """Return how many threads or processes a job may use for computing."""
         training = self.settings.training
         if devices and job.process_kind == "training" and training.threads is None:
-            return max(cores, devices * PROCESSES_PER_GPU)
+            return max(cores, devices * THREADS_PER_GPU)
         return max(cores, training.bootstrap_threads or 1) if is_bootstrap_training(job) else cores
 
 

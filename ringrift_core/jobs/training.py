@@ -47,9 +47,8 @@ from ringrift_core.training.autotune import (
     tune_training_settings,
 )
 from ringrift_core.training.loading.batch_feed import open_batch_feed
-from ringrift_core.training.loading.batch_stream import CPU_CACHE_BYTES, GPU_CACHE_BYTES, SampleStream, StreamCache
+from ringrift_core.training.loading.batch_stream import SampleStream, cache_for_device, threads_for_device
 from ringrift_core.training.loading.tensors import Batch, BatchTensorBuilder
-from ringrift_core.training.loading.window_cache import WindowCache
 from ringrift_core.training.losses import Losses
 from ringrift_core.training.process_rank import Rank
 from ringrift_core.training.replay_window.shard_selector import ShardSelector
@@ -71,7 +70,6 @@ VALIDATION_BATCH = 256
 # A window with this many samples, plus this many batches, is not loaded in advance to check that it fills a batch.
 AMPLE_SAMPLES = 20_000
 AMPLE_BATCHES = 8
-GPU_REPLAY_THREADS_MAX = 4  # more would mostly wait for the GIL, and take it from the thread that launches the steps
 REPORT_EVERY_S = 1.0
 ELAPSED_MIN_S = 1e-3  # lower limit on the time that a rate is divided by
 
@@ -107,7 +105,7 @@ class TrainingSession:
         self._device = rank_device(spec)
         self._cores = max(1, spec.threads // rank.local_rank.world_size)
         self._store = ShardReader(spec.data)
-        self._cache: StreamCache = WindowCache(CPU_CACHE_BYTES if self._device.type == "cpu" else GPU_CACHE_BYTES)
+        self._cache = cache_for_device(self._device.type)  # all streams of the run share it
         self._parent = None if spec.parent is None else load_checkpoint(spec.parent, self._key)
         self._net = self._build_initial_net()
         self._window = self._load_or_create_window(given)
@@ -393,7 +391,7 @@ class TrainingSession:
 
     def _make_sample_stream(self, window: ReplayWindow) -> SampleStream:
         spec = self._spec
-        threads = self._cores if self._device.type == "cpu" else min(self._cores, GPU_REPLAY_THREADS_MAX)
+        threads = threads_for_device(self._device.type, self._cores)
         return SampleStream(
             self._store, window, spec.batch, spec.seed, spec.root_share, threads=threads, cache=self._cache
         )

@@ -43,7 +43,6 @@ FRESH = (
     "tests/e2e/node/test_first_kernels.py",
     "tests/e2e/node/test_unusual_machines.py",
     "tests/e2e/jobs/test_selfplay_command.py::test_workers_end_when",
-    "tests/unit/training/loading/test_batch_feed.py::test_loaders_are_small",
 )
 COST_LINE = "tests/forkserver/preload.py::preload"  # in the table of costs, so that no single test pays for it
 

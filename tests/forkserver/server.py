@@ -25,7 +25,7 @@ from tests.forkserver.program import parse_program, run_and_exit
 REQUEST_BYTES_MAX = 1 << 20
 DESCRIPTORS_MAX = 64
 # Frequent programs that start no others, and so need no server
-CHILDLESS = frozenset({"p2p.consensus", "ringrift_core.selfplay.reader", "ringrift_core.training.loader"})
+CHILDLESS = frozenset({"p2p.consensus", "ringrift_core.selfplay.reader"})
 
 
 def serve(connection):
@@ -69,7 +69,7 @@ def _become(request, descriptors):
 
 
 def _run_job_with_own_server(spec_path, run=preloading.run_forked_job):
-    """Let a job from a node's fork server fork its ranks and loaders too."""
+    """Let a job from a node's fork server fork its ranks too."""
     fork_own_server()
     return run(spec_path)
 

@@ -21,7 +21,7 @@ from tests.tidy import ROOT
 TESTS = (
     "tests/soak/harness/demo_steps.py",
     "tests/tidy/test_portability.py::test_this_python_has_the_portable_names",
-    "tests/unit/training/loading/test_batch_feed.py::test_any_number_of_loaders_gives_the_batches_of_one_process",
+    "tests/unit/training/loading/test_batch_feed.py::test_threads_change_neither_the_batches_nor_their_cursors",
     # what the demo does not reach on a CPU
     "tests/conformance/test_state_logs.py",
     "tests/unit/nn/backends/test_gpu_net.py",

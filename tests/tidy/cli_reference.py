@@ -57,7 +57,9 @@ NOTES = {
         "`results`: per net `arch`, `batch`, `trainer_per_s` and `bare_per_s` (samples), `share` (median of each "
         "run against the bare runs around it), both in fp32 on one thread; `ways` (`precision`, `threads`, "
         "`samples_per_s`), `choice` (used by a job with all cores), `choice_share` and `precision_share` (its "
-        "speed relative to the fastest way, and to the faster precision with the same number of threads)."
+        "speed relative to the fastest way, and to the faster precision with the same number of threads); "
+        "with that choice, `training_per_s` (whole training, with the work on its data) and `step_per_s` (the bare "
+        "step on ready batches)."
     ),
     "ringrift match": (
         "AGENTS are separated by commas; the last one takes the remaining seats. With `--json`: `game`, `games`, "

@@ -5,14 +5,15 @@ a few batches that are ready in memory. The trainer also replays shards, draws a
 encodes, clips gradients and keeps a moving average of the weights.
 
 All combinations of precision and threads then take turns in one process. One that is less than half as fast as the
-fastest gets only one turn.
+fastest gets only one turn. These are bare steps, on batches that are ready. Last comes whole training as a job does it,
+with the job's choice and with all the work on its data.
 """
 
 import itertools
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from copy import deepcopy
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
 from statistics import median
@@ -20,7 +21,6 @@ from time import perf_counter
 from typing import Any
 
 import numba
-import numpy as np
 import torch
 
 from ringrift_core.commands.bench.engine import cpu_name, median_speedup
@@ -31,7 +31,7 @@ from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.nn.autotune.inference_settings import choose_device
 from ringrift_core.nn.autotune.speed_measurement import GPU_PRECISIONS, PRECISIONS, SLOWDOWN_MAX, TunedSettings
 from ringrift_core.nn.instructions import detect_cpu_instruction_sets
-from ringrift_core.nn.net import Net, NetInputs
+from ringrift_core.nn.net import Net
 from ringrift_core.system.resources import usable_cores
 from ringrift_core.text_normalization import normalize_keyword
 from ringrift_core.training.autotune import (
@@ -41,9 +41,11 @@ from ringrift_core.training.autotune import (
     make_benchmark_source,
     tune_training_settings,
 )
-from ringrift_core.training.loading.batch_stream import SampleStream
-from ringrift_core.training.loading.tensors import BatchTensorBuilder, TrainingTargets
+from ringrift_core.training.loading.batch_feed import iter_batches, open_batch_feed, prepare_groups
+from ringrift_core.training.loading.batch_stream import SampleStream, StreamCursor, cache_for_device, threads_for_device
+from ringrift_core.training.loading.tensors import Batch, BatchTensorBuilder
 from ringrift_core.training.losses import compute_losses
+from ringrift_core.training.process_rank import Rank
 from ringrift_core.training.replay_window.window_builder import ShardReader, build_replay_window
 from ringrift_core.training.run_files.run_folder import TUNED_FILE
 from ringrift_core.training.trainer import Trainer
@@ -52,7 +54,7 @@ TURN_S = 1.0  # how long one combination of precision and threads is measured at
 GAMES = 400  # played if no shards are given
 PRELOADED_BATCHES = 8  # batches that the bare loop uses in turn
 
-Batches = list[tuple[NetInputs, TrainingTargets]]
+Batches = list[Batch]
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,11 +84,9 @@ class BatchFeed:
     stream: SampleStream
     assembler: BatchTensorBuilder
 
-    def batches(self) -> Iterator[tuple[NetInputs, TrainingTargets]]:
-        """Yield batches without end."""
-        rng = np.random.default_rng(1)
-        for samples in self.stream.batches():
-            yield self.assembler.build_tensors(samples, self.assembler.draw_symmetries(len(samples), rng))
+    def batches(self) -> Iterator[Batch]:
+        """Yield batches without end, preparing them on this thread."""
+        return iter_batches(prepare_groups(self.stream, self.assembler, Rank(), 0), self.stream, self.assembler)
 
 
 def bench_train(
@@ -125,8 +125,26 @@ def bench_precision_and_threads(net: Net, device: torch.device, feed: BatchFeed,
         timer = TrainingStepBenchmark(net, device, batch, make_benchmark_source(feed.stream, feed.assembler))
         choice = tune_training_settings(timer, TuningOptions("auto", cores), Path(folder) / TUNED_FILE)
     speeds = measure_all_combinations(net, device, preloaded, cores, runs)
+    training_per_s = measure_whole_training(net, device, feed.stream, choice, runs * TURN_S)
     torch.set_num_threads(1)
-    return tuning_report(speeds, choice)
+    return tuning_report(speeds, choice) | {"training_per_s": round(training_per_s, 1)}
+
+
+def measure_whole_training(
+    net: Net, device: torch.device, stream: SampleStream, choice: TunedSettings, duration_s: float
+) -> float:
+    """Train as a job with all cores does, after its first step, and return the samples per second."""
+    threads = threads_for_device(device.type, usable_cores())
+    stream = replace(stream, cursor=StreamCursor(), threads=threads, cache=cache_for_device(device.type))
+    trainer = create_trainer(net, device, choice.precision)
+    with open_batch_feed(stream, BatchTensorBuilder(net.key, device), Rank(), 0) as batches:
+        trainer.step(*next(batches))
+        return measure_samples_per_s(trainer, choice.threads, batches, duration_s)
+
+
+def create_trainer(net: Net, device: torch.device, precision: str) -> Trainer:
+    """Make a trainer for a copy of the net."""
+    return Trainer(deepcopy(net), SETTINGS, device, bf16=precision == "bf16", fp16=precision == "fp16")
 
 
 def compare_with_bare_loop(net: Net, device: torch.device, feed: BatchFeed, steps: int, runs: int) -> TrainBenchResult:
@@ -134,15 +152,15 @@ def compare_with_bare_loop(net: Net, device: torch.device, feed: BatchFeed, step
     batch = feed.stream.batch
     batches = feed.batches()
     preloaded = list(itertools.islice(batches, PRELOADED_BATCHES))
-    trainer = Trainer(deepcopy(net), SETTINGS, device)
+    trainer = create_trainer(net, device, "fp32")
     bare_loop = BareTrainingLoop(net.to(device))
 
     trainer_rates = []
     bare_rates = [bare_loop.measure_samples_per_s(preloaded, steps, batch)]
     for _ in range(runs):
         started = perf_counter()
-        for inputs, targets in itertools.islice(batches, steps):
-            trainer.step(inputs, targets)
+        losses = [trainer.step(*next(batches)) for _ in range(steps)]
+        float(losses[-1].total)  # waits for the device
         trainer_rates.append(batch * steps / (perf_counter() - started))
         bare_rates.append(bare_loop.measure_samples_per_s(preloaded, steps, batch))
     share = median_speedup(trainer_rates, bare_rates)
@@ -159,7 +177,7 @@ class BareTrainingLoop:
     def measure_samples_per_s(self, batches: Batches, steps: int, batch: int) -> float:
         """Samples per second over some steps."""
         started = perf_counter()
-        for inputs, targets in itertools.islice(itertools.cycle(batches), steps):
+        for inputs, targets, _ in itertools.islice(itertools.cycle(batches), steps):
             outputs = self._net(inputs, auxiliary=True)
             losses = compute_losses(outputs, inputs, targets, ownership_weight=0.3, score_weight=0.3)
             self._optimiser.zero_grad()
@@ -176,19 +194,17 @@ def measure_all_combinations(
     """Measure all combinations in turns, `runs` times each."""
     precisions = PRECISIONS if device.type == "cpu" else GPU_PRECISIONS
     modes = [(precision, threads) for threads in doubling_counts(threads_max) for precision in precisions]
-    trainers = {
-        mode: Trainer(deepcopy(net), SETTINGS, device, bf16=mode[0] == "bf16", fp16=mode[0] == "fp16") for mode in modes
-    }
+    trainers = {mode: create_trainer(net, device, mode[0]) for mode in modes}
 
     for mode in modes:
-        measure_samples_per_s(trainers[mode], mode[1], batches[:1], 0.0)  # the first step also sets things up
+        measure_samples_per_s(trainers[mode], mode[1], batches, 0.0)  # the first step also sets things up
 
     # Measure each mode once, then repeat only those that are not far slower than the best.
-    first_rates = {mode: measure_samples_per_s(trainers[mode], mode[1], batches) for mode in modes}
+    first_rates = {mode: measure_samples_per_s(trainers[mode], mode[1], itertools.cycle(batches)) for mode in modes}
     fast_modes = [mode for mode in modes if SLOWDOWN_MAX * first_rates[mode] >= max(first_rates.values())]
     rates_by_mode: dict[tuple[str, int], list[float]] = {mode: [] for mode in modes}
     for mode in fast_modes * runs:
-        rates_by_mode[mode].append(measure_samples_per_s(trainers[mode], mode[1], batches))
+        rates_by_mode[mode].append(measure_samples_per_s(trainers[mode], mode[1], itertools.cycle(batches)))
     return [
         PrecisionThreadsSpeed(*mode, round(median(rates_by_mode[mode] or [first_rates[mode]]), 1)) for mode in modes
     ]
@@ -203,16 +219,17 @@ def doubling_counts(most: int) -> Iterator[int]:
     yield most
 
 
-def measure_samples_per_s(trainer: Trainer, threads: int, batches: Batches, turn_s: float = TURN_S) -> float:
+def measure_samples_per_s(trainer: Trainer, threads: int, batches: Iterable[Batch], turn_s: float = TURN_S) -> float:
     """Train for `turn_s`, but at least one step, and return the samples per second."""
     torch.set_num_threads(threads)
     samples = 0
     started = perf_counter()
-    for inputs, targets in itertools.cycle(batches):
+    for inputs, targets, starts in batches:
         samples += len(targets.value)
-        float(trainer.step(inputs, targets).total)  # reading the loss waits for the device
+        losses = trainer.step(inputs, targets, starts)
         if perf_counter() - started >= turn_s:
             break
+    float(losses.total)  # waits for the device
     return samples / (perf_counter() - started)
 
 
@@ -224,6 +241,7 @@ def tuning_report(speeds: list[PrecisionThreadsSpeed], choice: TunedSettings) ->
     return {
         "ways": [asdict(speed) for speed in speeds],
         "choice": {"precision": chosen.precision, "threads": chosen.threads},
+        "step_per_s": chosen.samples_per_s,
         "choice_share": round(chosen.samples_per_s / best_rate, 4),
         "precision_share": round(chosen.samples_per_s / best_precision_rate, 4),
     }
@@ -247,5 +265,9 @@ def format_train_report(report: dict[str, Any]) -> str:
             f"  a training job would use {choice['precision']}, threads {choice['threads']}; its speed is "
             f"{result['choice_share']:.3f} of the fastest option and "
             f"{result['precision_share']:.3f} of the faster precision"
+        )
+        lines.append(
+            f"  whole training with that choice: {result['training_per_s']:.0f} samples/s, "
+            f"bare step {result['step_per_s']:.0f}"
         )
     return "\n".join(lines)

@@ -44,6 +44,7 @@ WEIGHT_MAX = 4.0
 CPU_CACHE_BYTES = 128 << 20
 GPU_CACHE_BYTES = 1 << 30
 REPLAYED_CACHE_SHARE = 0.85  # the rest is for the shards
+GPU_THREADS_MAX = 4  # more would mostly wait for the GIL, and take it from the thread that launches the steps
 REPEATS_MAX = 8  # all copies of a position in a block, as in openings, together weigh at most this many samples
 
 
@@ -143,7 +144,7 @@ class SampleStream:
     cursor: StreamCursor = field(default_factory=StreamCursor)
     threads: int = 1  # threads that may prepare batches; the batches do not depend on it
     # Only streams with the same window and `root_share` may share a cache.
-    cache: StreamCache = field(default_factory=lambda: WindowCache(CPU_CACHE_BYTES))
+    cache: StreamCache = field(default_factory=lambda: cache_for_device("cpu"))
     blocks: int = field(init=False)  # number of blocks in one pass
     _segments: list[ShardGameRange] = field(init=False)
 
@@ -249,6 +250,16 @@ class SampleStream:
 
     def _make_rng(self, epoch: int, block: int) -> np.random.Generator:
         return np.random.Generator(np.random.Philox(key=philox_key(self.seed, epoch << 32 | block)))
+
+
+def cache_for_device(device_type: str) -> StreamCache:
+    """Make the cache for a run on a "cpu" or on a GPU."""
+    return WindowCache(CPU_CACHE_BYTES if device_type == "cpu" else GPU_CACHE_BYTES)
+
+
+def threads_for_device(device_type: str, cores: int) -> int:
+    """How many threads replay the window of a run that has these cores."""
+    return cores if device_type == "cpu" else min(cores, GPU_THREADS_MAX)
 
 
 def philox_key(seed: int, counter: int) -> npt.NDArray[np.uint64]:

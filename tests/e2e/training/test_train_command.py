@@ -35,12 +35,11 @@ RANKS_DIFFER_MAX = 1e-5  # in the first steps; rounding errors grow, so runs tha
 JOB_ON_GPUS = """
 import sys
 from ringrift_core.jobs import __main__ as jobs
-from ringrift_core.jobs import torchrun, training
+from ringrift_core.jobs import torchrun
 from tests.e2e.programs.held_training import install_holds
 install_holds()
 gpus = int(sys.argv.pop())
 torchrun.count_visible_gpus = lambda: gpus
-training.choose_loader_count = lambda _device, _cores: 2  # ranks run another program, and have none
 sys.exit(jobs.main())
 """
 NOISE = 1e-8  # gradients below it, the epsilon of Adam, are rounding errors
@@ -220,8 +219,6 @@ def first_saved(run: "subprocess.Popen[str]", ranks: int) -> list[psutil.Process
     started = [*(job := psutil.Process(run.pid)).children(recursive=True), job]
     jobs = [it for it in started if it.cmdline()[3:5] == ["ringrift_core.jobs", run.args[3]]]  # type: ignore[index]
     assert len(jobs) == (ranks if ranks > 1 else 0)
-    loaders = [it for it in started if "ringrift_core.training.loader" in it.cmdline()]
-    assert len(loaders) == 2 * (ranks == 1)
     sockets = [connection for process in started for connection in process.net_connections()]
     addresses = {connection.laddr.ip for connection in sockets if connection.status == psutil.CONN_LISTEN}
     assert addresses == ({"127.0.0.1"} if ranks > 1 else set())
@@ -241,7 +238,7 @@ def assert_ended(processes: list[psutil.Process]) -> None:
 
 
 def test_a_job_trains_on_all_its_gpus_and_goes_on_with_another_number(tmp_path: Path, data: Path, hold):
-    """Each time it gets the signal of a node to its group. The last one trains in one process, with loaders."""
+    """Each time it gets the signal of a node to its group. The last one trains in one process."""
     asked = spec(data, tmp_path / "run", steps=STEPS, batch=12, save_every=1, device="auto")
     steps = [0]
     for gpus in (2, 3, 1):

@@ -26,7 +26,7 @@ MATCH_SEARCH = 2
 FULL_BATCH = 1024
 CPU_POSITIONS_PER_S, CPU_SAMPLES_PER_S = 4_400, 2_500  # with the smallest net
 CPU_SEARCH_COST = 0.3  # in evaluations by the smallest net
-SAMPLE_CPU_S = 16e-6  # in which a rank without loaders prepares a sample
+SAMPLE_CPU_S = 16e-6  # in which a rank prepares a sample on its own thread
 JOB_S = {"training": (60.0, 180.0), "gauntlet": (40.0, 200.0), "canary": (15.0, 45.0), "rating": (30.0, 60.0)}
 
 

@@ -184,6 +184,7 @@ def test_the_benchmark_compares_with_a_bare_loop_and_says_which_way_is_fastest(t
     (figures,) = results
     assert figures["trainer_per_s"] > 0 < figures["bare_per_s"]
     assert figures["share"] > 0
+    assert figures["training_per_s"] == 2, "one step comes before the timing"
     assert [(way["precision"], way["threads"]) for way in figures["ways"]] == [("fp32", 1), ("bf16", 1)]
     assert figures["choice"] == {"precision": "bf16", "threads": 1}
     assert 0 < figures["choice_share"] <= 1

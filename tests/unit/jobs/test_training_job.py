@@ -247,21 +247,21 @@ def test_the_candidate_is_the_average_and_not_the_trained_net(straight):
 
 def test_every_step_turns_its_rows_anew_and_a_resumed_one_as_before(tmp_path, data, monkeypatch):
     drawn: list[bytes] = []
-    real = BatchTensorBuilder.encode
+    plan_batches = BatchTensorBuilder.plan_batches
 
-    def encoding(self: Any, rows: Any, symmetries: Any) -> Any:
-        drawn.append(symmetries.tobytes())
-        return real(self, rows, symmetries)
+    def record(self: Any, samples: Any, draws: Any, symmetries: Any) -> Any:
+        drawn.extend(row.tobytes() for row in symmetries)
+        return plan_batches(self, samples, draws, symmetries)
 
-    monkeypatch.setattr(BatchTensorBuilder, "encode", encoding)
-    asked = spec(data, tmp_path / "run", save_every=4)
-    train(asked)
-    straight, drawn[:] = drawn[:6], []
+    monkeypatch.setattr(BatchTensorBuilder, "plan_batches", record)
+    train(spec(data, tmp_path / "run", save_every=4))
+    straight = drawn[:6]
     assert len(set(straight)) == 6
     stopped = spec(data, tmp_path / "stopped", save_every=4)
     train(stopped, stop_at=3)
+    drawn.clear()
     train(stopped)
-    assert drawn[:6] == straight
+    assert drawn[:3] == straight[3:]
 
 
 def test_the_journal_and_the_curves_tell_the_run(tmp_path, data):
@@ -304,18 +304,8 @@ def test_a_stopped_run_goes_on_to_the_same_weights(tmp_path, data, stop, straigh
     assert journals[0] == journals[1]
 
 
-def test_a_run_with_loaders_is_the_same_to_the_bit(tmp_path, data, monkeypatch, straight):
-    """Begun with two, resumed with one."""
-    monkeypatch.setattr(job, "choose_loader_count", lambda _device, _cores: 2)
-    asked = spec(data, tmp_path / "run")
-    train(asked, stop_at=3)
-    monkeypatch.setattr(job, "choose_loader_count", lambda _device, _cores: 1)
-    train(asked)
-    assert same_weights(straight.out, asked.out)
-
-
 def test_where_memory_is_short_a_batch_is_split_once_and_for_the_whole_run(tmp_path, data, monkeypatch):
-    """With a loader, in bf16, which takes the way of a GPU; 16 rows need 4 parts."""
+    """In bf16, which takes the way of a GPU; 16 rows need 4 parts."""
     full, forward = [], Net.forward
 
     def small(self: Net, inputs: Any, **options: Any) -> Any:
@@ -325,7 +315,6 @@ def test_where_memory_is_short_a_batch_is_split_once_and_for_the_whole_run(tmp_p
         return forward(self, inputs, **options)
 
     monkeypatch.setattr(Net, "forward", small)
-    monkeypatch.setattr(job, "choose_loader_count", lambda _device, _cores: 1)
     assert events(train(spec(data, tmp_path / "run", precision="bf16")))[-1] == "done"
     assert full == [16, 8]
 

@@ -16,13 +16,13 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net import Net, NetInputs, NetOutputs
 from ringrift_core.training import trainer as module
-from ringrift_core.training.loading.batch_encoder import sample_offsets
 from ringrift_core.training.loading.tensors import BatchTensorBuilder, TrainingTargets
 from ringrift_core.training.trainer import (
     GRAD_NORM_MAX,
     Trainer,
     TrainerSettings,
     parameter_groups,
+    sample_offsets,
     split_micro_batches,
     warmup_cosine_factor,
 )
@@ -143,8 +143,7 @@ def test_ranks_split_their_batches_as_the_smallest_gpu_needs_it(tmp_path):
 
 def test_a_batch_is_split_in_the_same_way_with_and_without_its_row_starts(batches):
     inputs, targets = batches[0]
-    names = ("counts", "rays", "member_of")
-    starts = sample_offsets({name: getattr(inputs, name).numpy() for name in names})
+    starts = sample_offsets(inputs)
     found = [list(split_micro_batches(inputs, targets, 3, given)) for given in (None, starts)]
     for (one, _, share), (other, _, _) in zip(*found, strict=True):
         assert all(torch.equal(getattr(one, it.name), getattr(other, it.name)) for it in fields(NetInputs))
@@ -177,7 +176,7 @@ def test_a_step_reads_nothing_back_from_the_device(batches, parts):
     trainer = Trainer(new_net(), TrainerSettings(steps=10), CPU, bf16=True)  # on a CPU, bf16 takes the way of a GPU
     trainer._micro_batches = parts
     inputs, targets = batches[0]
-    starts = sample_offsets({name: getattr(inputs, name).numpy() for name in ("counts", "rays", "member_of")})
+    starts = sample_offsets(inputs)
     with Waits() as waits:
         trainer._compute_gradients(inputs, targets, starts)
         torch.nn.utils.clip_grad_norm_(trainer.net.parameters(), GRAD_NORM_MAX)

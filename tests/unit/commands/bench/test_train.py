@@ -10,7 +10,7 @@ from ringrift_core.commands.bench import train
 
 BATCH = 10
 CPU = torch.device("cpu")
-BATCHES = [(None, SimpleNamespace(value=[0] * BATCH))]
+BATCHES = [(None, SimpleNamespace(value=[0] * BATCH), None)]
 
 
 @pytest.fixture
@@ -19,7 +19,7 @@ def machine(monkeypatch):
     machine = SimpleNamespace(now=100.0, threads=1, slow_steps=0)
 
     def create_trainer(*_arguments, bf16=False, **_options):
-        def step(_inputs, _targets):
+        def step(_inputs, _targets, _starts):
             machine.now += (2 if bf16 else 0.25) / machine.threads
             machine.slow_steps += bf16
             return SimpleNamespace(total=0)
@@ -63,9 +63,10 @@ def test_the_trainer_is_compared_with_a_bare_loop_that_really_trains(machine, mo
 
 def test_the_report_compares_the_choice_of_a_job_with_the_fastest_options():
     speeds = [train.PrecisionThreadsSpeed(*mode) for mode in (("fp32", 1, 40), ("bf16", 1, 50), ("bf16", 2, 100))]
-    result = {"arch": "nano", "trainer_per_s": 40, "bare_per_s": 80, "share": 0.5, "batch": BATCH}
+    result = {"arch": "nano", "trainer_per_s": 40, "bare_per_s": 80, "share": 0.5, "batch": BATCH, "training_per_s": 35}
     result |= train.tuning_report(speeds, speeds[0])
     text = train.format_train_report({"cpu": "cpu", "instructions": {}, "game": "hex8_2p", "results": [result]})
     assert "trainer 40 samples/s, bare loop 80" in text
+    assert "whole training with that choice: 35 samples/s, bare step 40" in text
     assert "bf16, threads 2: 100" in text
     assert "0.400 of the fastest option and 0.800 of the faster precision" in text

@@ -11,7 +11,7 @@ import pytest
 
 from managers.jobs.gpu.allocator import GpuAllocator
 from managers.jobs.job_manager import END_S, PAUSED_STOP_S, JobManager, NodeIdentity
-from managers.jobs.node_context import PROCESSES_PER_GPU
+from managers.jobs.node_context import THREADS_PER_GPU
 from managers.machine.gpu_probe import Gpu
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.live_settings import LiveSettings
@@ -456,7 +456,7 @@ def test_a_node_ends_although_a_process_does_not(tmp_path: Path, cluster: StateB
 
 
 @pytest.mark.parametrize(
-    ("parent", "gpus", "threads"), [(None, 0, 9), (A, 0, 2), (A, 1, PROCESSES_PER_GPU), (A, 2, 2 * PROCESSES_PER_GPU)]
+    ("parent", "gpus", "threads"), [(None, 0, 9), (A, 0, 2), (A, 1, THREADS_PER_GPU), (A, 2, 2 * THREADS_PER_GPU)]
 )
 def test_a_first_run_and_one_on_gpus_may_have_more_threads_than_cores(
     tmp_path: Path, cluster: StateBuilder, parent, gpus, threads

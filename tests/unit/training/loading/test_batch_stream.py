@@ -8,7 +8,7 @@ import pytest
 
 from ringrift_core.errors import StorageError
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
-from ringrift_core.selfplay.shard_io import read_shard
+from ringrift_core.selfplay.shard_io import Shard, read_shard
 from ringrift_core.selfplay.shard_manifest import ShardPlayer
 from ringrift_core.training.loading import batch_stream as module
 from ringrift_core.training.loading.batch_stream import (
@@ -21,6 +21,7 @@ from ringrift_core.training.loading.batch_stream import (
     td_value_targets,
     win_within_rounds_targets,
 )
+from ringrift_core.training.loading.window_cache import WindowCache, count_array_bytes
 from ringrift_core.training.replay_window.window_builder import ShardReader
 from tests.support.builders.training_shards import all_samples, build_stream, games, shard
 
@@ -267,7 +268,7 @@ def test_a_block_is_bounded_whatever_the_window_holds(data):
 
 def test_a_block_and_the_validation_read_each_shard_once(data, monkeypatch):
     """A merged shard has hundreds of segments."""
-    stream, read = build_stream(data), list[str]()
+    stream, read = build_stream(data, cache=WindowCache(0)), list[str]()
     one_by_one = [stream._load_training_samples([segment]) for segment in stream._segments]
     real = ShardReader.read
     monkeypatch.setattr(ShardReader, "read", lambda self, shard: read.append(shard.file_name) or real(self, shard))
@@ -276,6 +277,29 @@ def test_a_block_and_the_validation_read_each_shard_once(data, monkeypatch):
     read.clear()
     stream.validation_samples()
     assert read == [it.file_name for it in stream.window.shards]
+
+
+@pytest.mark.parametrize(
+    ("window_share", "is_read_once", "is_replayed_once"), [(2, True, True), (0.9, True, False), (0.05, False, False)]
+)
+def test_a_window_is_read_and_replayed_once_as_far_as_the_cache_allows(
+    data, monkeypatch, window_share, is_read_once, is_replayed_once
+):
+    """The samples are the same with any cache, over more than a pass."""
+    expected = list(islice(build_stream(data, cache=WindowCache(0)).batches(), 40))
+    cache = WindowCache(int(window_share * count_array_bytes(all_samples(data))))
+    stream = build_stream(data, cache=cache)
+    reads, replays = [], []
+    read, replay = ShardReader.read, Shard.samples
+    monkeypatch.setattr(ShardReader, "read", lambda *arguments: reads.append(1) or read(*arguments))
+    monkeypatch.setattr(Shard, "samples", lambda *arguments: replays.append(1) or replay(*arguments))
+
+    for one, other in zip(expected, stream.batches(), strict=False):
+        assert_same(one, other)
+    assert stream.cursor.epoch == 1
+    assert (len(reads) == len(stream.window.shards)) == is_read_once
+    assert (len(replays) == len(stream._segments)) == is_replayed_once
+    assert 0 < sum(map(count_array_bytes, cache._values.values())) <= cache.size_bytes
 
 
 def test_segments_cover_every_game_once(data):

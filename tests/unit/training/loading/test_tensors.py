@@ -6,13 +6,18 @@ import numpy as np
 import pytest
 import torch
 
+from ringrift_core.errors import CudaError
 from ringrift_core.game import Board, GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import jit
+from ringrift_core.nn.net import Net
 from ringrift_core.nn.position_encoder import PositionEncoder
 from ringrift_core.search.evaluator import Positions
+from ringrift_core.training.loading import tensors
 from ringrift_core.training.loading.batch_stream import TrainingSamples
 from ringrift_core.training.loading.tensors import BatchTensorBuilder
+from ringrift_core.training.losses import compute_losses
+from ringrift_core.training.trainer import sample_offsets
 from tests.support.builders.training_shards import all_samples, games, shard
 
 CPU = torch.device("cpu")
@@ -54,8 +59,8 @@ def test_kernels_get_arrays_of_the_types_that_they_are_compiled_for(made):
         assert set(entry.compiled.signatures) <= {entry.arguments}, name
 
 
-def test_another_device_gets_the_same_tensors_in_one_copy(made):
-    """The meta device keeps types and shapes only; loaders send blocks like this one, and their content is checked."""
+def test_another_device_gets_the_same_tensors(made):
+    """The meta device keeps types and shapes only."""
     key, rows = made
     plain = assembler_of(key).build_tensors(rows, np.zeros(len(rows), np.int64))
     sent = BatchTensorBuilder(ConfigKey.parse(key), torch.device("meta")).build_tensors(
@@ -65,9 +70,6 @@ def test_another_device_gets_the_same_tensors_in_one_copy(made):
         for it in fields(one):
             here, there = getattr(one, it.name), getattr(other, it.name)
             assert (there.device.type, there.dtype, there.shape) == ("meta", here.dtype, here.shape)
-    assert (
-        len({getattr(it, name).untyped_storage()._cdata for it, name in ((sent[0], "ids"), (sent[1], "policy"))}) == 1
-    )
 
 
 def test_ids_under_a_symmetry_are_the_legal_ones_of_the_turned_state_and_keep_their_targets(made):
@@ -83,10 +85,16 @@ def test_ids_under_a_symmetry_are_the_legal_ones_of_the_turned_state_and_keep_th
         for i in range(len(rows)):
             ids = inputs.ids[offsets[i] : offsets[i + 1]].numpy()
             assert sorted(ids.tolist()) == legal[i].tolist()
+        mapped_ids = as_ragged(inputs.ids.numpy(), offsets)
+        positions = Positions(
+            start.board, start.variant.players, turned.states.copy(), np.arange(len(rows)), mapped_ids
+        )
+        for name, array in PositionEncoder(start.board).encode(positions).items():
+            np.testing.assert_array_equal(getattr(inputs, name).numpy(), array)
         assert inputs.counts.tolist() == np.diff(offsets).tolist()
         # turned back, an id is the one that had this target
         inverse = inverse_of(start.board, symmetry)
-        again = turned.map_ids(np.full(len(rows), inverse), as_ragged(inputs.ids.numpy(), offsets))
+        again = turned.map_ids(np.full(len(rows), inverse), mapped_ids)
         np.testing.assert_array_equal(again, rows.legal.ids)
         np.testing.assert_array_equal(targets.policy, rows.policy)
 
@@ -132,6 +140,81 @@ def test_each_row_has_a_symmetry_of_its_own(made):
         assert torch.equal(inputs.cells[i], one.cells[0])
         assert torch.equal(inputs.ids[first:last], one.ids)
         assert torch.equal(targets.ownership[i], wanted.ownership[0])
+
+
+def build_batches(builder, samples, draws):
+    plan = builder.plan_batches(samples, draws, draws % 8)
+    return list(builder.split_batches(plan, builder.build_arrays(plan)))
+
+
+def list_tensors(batch):
+    return [getattr(record, field.name) for record in batch[:2] for field in fields(record)]
+
+
+@pytest.mark.parametrize(("key", "version"), [("hex8_3p", 1), ("square8_2p", 2), ("hexagonal_4p", 2)])
+def test_padded_batches_have_one_shape_and_the_losses_and_gradients_of_plain_ones(tmp_path, key, version):
+    shard(tmp_path, games(key, 2), key=key)
+    samples = all_samples(tmp_path, key=key)
+    plain, padding = (BatchTensorBuilder(ConfigKey.parse(key), CPU, version) for _ in range(2))
+    padding.pads = True
+    # For each list, a batch has the two samples with the most entries in it.
+    everything = np.arange(len(samples))[None]
+    sizes = np.diff(plain.plan_batches(samples, everything, 0 * everything).starts[0])
+    draws = sizes.argsort()[:, -2:]
+    assert sizes.max(1).all()
+
+    torch.manual_seed(1)
+    net = Net(ConfigKey.parse(key), "1x8", version)
+    padded_batches = build_batches(padding, samples, draws)
+    assert len({tuple(tensor.shape for tensor in list_tensors(batch)) for batch in padded_batches}) == 1
+    for pair in zip(build_batches(plain, samples, draws), padded_batches, strict=True):
+        results = []
+        for inputs, targets, starts in pair:
+            np.testing.assert_array_equal(starts, sample_offsets(inputs))
+            losses = compute_losses(net(inputs, auxiliary=True), inputs, targets, ownership_weight=1, score_weight=1)
+            results.append((losses.policy, losses.total, torch.autograd.grad(losses.total, list(net.parameters()))))
+        torch.testing.assert_close(*results)
+
+
+def test_padded_lists_grow_for_a_batch_that_needs_more_and_never_shrink(made):
+    key, samples = made
+    builder = assembler_of(key)
+    builder.pads = True
+    by_size = np.diff(samples.legal.offsets).argsort()
+    shortest, longest = (np.full((1, 4), by_size[end]) for end in (0, -1))
+    lengths = [len(build_batches(builder, samples, draws)[0][0].ids) for draws in (shortest, longest, shortest)]
+    assert lengths[0] < lengths[1] == lengths[2]
+
+
+@pytest.mark.parametrize("fault", ["", "no driver", "no memory", "wrong result"])
+def test_a_gpu_builds_the_batches_of_a_cpu_or_hands_over_with_a_warning(made, monkeypatch, caplog, fault):
+    """The GPU is `cpu:0`, for which the builder also allocates many workers; here they run in reverse order."""
+    key, samples = made
+    gpu = torch.device("cpu", 0)
+    launches = []
+
+    class Call(tensors.KernelCall):
+        def launch(self, count):
+            if self._device != gpu:
+                return super().launch(count)
+            launches.append(count)
+            if fault.startswith("no"):
+                raise CudaError(fault) if fault == "no driver" else torch.OutOfMemoryError(fault)
+            for worker in reversed(range(count)):
+                self._entry(worker, worker + 1, *self._cpu_arguments)
+            self._tensors[-1].ids[0, 0] += fault == "wrong result"
+            return None
+
+    monkeypatch.setattr(tensors, "KernelCall", Call)
+    monkeypatch.setattr(tensors, "GPU_SCRATCH_BYTES", 40_000)
+    builder, cpu_builder = BatchTensorBuilder(ConfigKey.parse(key), gpu), assembler_of(key)
+    builder.builds_on_gpu = builder.pads = cpu_builder.pads = True
+    for draws in np.arange(48).reshape(2, 3, 8):
+        found, expected = (map(list_tensors, build_batches(each, samples, draws)) for each in (builder, cpu_builder))
+        torch.testing.assert_close(list(found), list(expected), rtol=0, atol=0)
+    assert len(launches) == (1 if fault else 2)
+    assert 1 < launches[0] < 24
+    assert [record.fallback for record in caplog.records] == ["NoCudaKernels"] * bool(fault)
 
 
 @pytest.mark.parametrize("board_type", ["hex8", "square8", "hexagonal"])
