@@ -26,7 +26,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.jobs.spec import GameRecordingSpec, GauntletSpec, SelfplaySpec
 from ringrift_core.storage import make_folder
 
-# Threads that replay the window of a training run, for each GPU; they use the cores of selfplay that is paused on that GPU.
+# Threads of a training run for each GPU. They replay its window, on the cores of the selfplay that is paused.
 THREADS_PER_GPU = 4
 # Begins the names of jobs that are not in the state (NoQuorumSelfplay, LocalTrainingRunner); their owners remove their
 # folders.

@@ -30,6 +30,11 @@ class StepGraph:
         self._shapes: list[torch.Size] = []  # of the last batch
         self._recording: StepRecording | None = None
 
+    def reset(self) -> None:
+        """Drop the recording and its memory. Later steps are recorded anew."""
+        self._shapes = []
+        self._recording = None
+
     def run(self, step: StepFn, inputs: NetInputs, targets: TrainingTargets) -> Tensor:
         """Make one step and return its result. Raises CudaError, without making it, if it cannot be recorded."""
         shapes = [tensor.shape for tensor in list_tensors(inputs, targets)]
@@ -66,13 +71,14 @@ class StepRecording:
                 torch.cuda.graph(self._graph, stream=stream, capture_error_mode="thread_local"),
             ):
                 self._result = step(*batch)
+        except torch.OutOfMemoryError:
+            raise
         except RuntimeError as error:
             raise CudaError(str(error)) from error
 
     def replay(self, inputs: NetInputs, targets: TrainingTargets) -> Tensor:
         """Queue the step for a batch, and return its result."""
-        for recorded, tensor in zip(self._batch_tensors, list_tensors(inputs, targets), strict=True):
-            recorded.copy_(tensor)
+        torch._foreach_copy_(self._batch_tensors, list_tensors(inputs, targets))
         self._graph.replay()
         result = self._result.clone()
 

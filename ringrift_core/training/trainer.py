@@ -148,8 +148,9 @@ class Trainer:
         try:
             return Losses(*self._graph.run(self._recordable_step, inputs, targets).unbind())
         except (CudaError, torch.OutOfMemoryError) as error:
+            fallback = ComputeFallback.KERNELS if isinstance(error, CudaError) else ComputeFallback.BATCH
             message = "training steps cannot run as a CUDA graph, which makes those of a small net slower: %s"
-            logger.warning(message, str(error).partition("\n")[0], extra=ComputeFallback.KERNELS.log_extra)
+            logger.warning(message, str(error).partition("\n")[0], extra=fallback.log_extra)
         self._graph = None
         return None
 
@@ -235,6 +236,8 @@ class Trainer:
     @torch.no_grad()
     def validation_losses(self, inputs: NetInputs, targets: TrainingTargets) -> Losses:
         """The losses of the averaged weights on a batch."""
+        if self._graph is not None:
+            self._graph.reset()  # it may hold most of the GPU's memory
         use_cpu_kernels = inputs.cells.device.type == "cpu" and jit.COMPILED
         forward = CpuTrainingNet(self.average) if use_cpu_kernels else self.average
         return self._compute_losses(forward(inputs, auxiliary=True), inputs, targets)
@@ -270,8 +273,8 @@ class Trainer:
                 if moment.ndim == CONVOLUTION_DIMS == weight.ndim:
                     moments[name] = moment.contiguous(memory_format=self._format)
         self.step_number = int(state["step"])
-        if self._graph is not None:  # it would update the former moments
-            self._graph = StepGraph(self._weights[0].device)
+        if self._graph is not None:
+            self._graph.reset()  # it would update the former moments
 
     def _compute_losses(self, outputs: NetOutputs, inputs: NetInputs, targets: TrainingTargets) -> Losses:
         ownership_weight = self.settings.ownership_weight

@@ -27,7 +27,6 @@ FORKED = (
     "tests/unit/managers/promotion/test_net_importer.py",
     "tests/unit/managers/promotion/test_warm_start.py",
     "tests/unit/p2p/api/public/test_games.py",
-    "tests/unit/training/loading/test_batch_feed.py",
     "tests/unit/training/test_rounds.py",
     "tests/unit/training/test_trainer.py",
     "tests/virtual/test_peer_lists.py",

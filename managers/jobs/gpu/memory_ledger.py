@@ -17,6 +17,7 @@ from ringrift_core.nn.net_cost import WEIGHT_BYTES, count_parameters
 
 GIB = 1 << 30
 PROCESS_BYTES = GIB  # GPU memory of a process that only evaluates positions; its CUDA context takes half
+BATCHES_BYTES = GIB  # a block of samples on the GPU, the batches built from it, and their scratch memory
 TRAINING_BYTES_MIN = 3 * GIB  # enough to train any net, if need be by splitting its batches
 WEIGHT_COPIES = 6  # the net, its average, gradients, DDP's buckets and AdamW's two moments
 ACTIVATION_BYTES = 10  # per sample, cell, channel and block, in 16 bits, with the padding of hex boards and some slack
@@ -47,7 +48,7 @@ def estimate_training_bytes(task: TrainingTask, parent_size: str | None, gpus: i
     samples = task.batch // max(1, min(gpus, job_devices_max(task)))
     activation_bytes = ACTIVATION_BYTES * samples * cells * arch.channels * (arch.blocks + OUTER_BLOCKS)
     weight_bytes = WEIGHT_COPIES * WEIGHT_BYTES * count_parameters(task.game, size)
-    return max(TRAINING_BYTES_MIN, PROCESS_BYTES + weight_bytes + activation_bytes)
+    return max(TRAINING_BYTES_MIN, PROCESS_BYTES + BATCHES_BYTES + weight_bytes + activation_bytes)
 
 
 @dataclass(slots=True)

@@ -223,13 +223,14 @@ def measure_samples_per_s(trainer: Trainer, threads: int, batches: Iterable[Batc
     """Train for `turn_s`, but at least one step, and return the samples per second."""
     torch.set_num_threads(threads)
     samples = 0
+    loss = torch.zeros(())
     started = perf_counter()
     for inputs, targets, starts in batches:
         samples += len(targets.value)
-        losses = trainer.step(inputs, targets, starts)
+        loss = trainer.step(inputs, targets, starts).total
         if perf_counter() - started >= turn_s:
             break
-    float(losses.total)  # waits for the device
+    float(loss)  # waits for the device
     return samples / (perf_counter() - started)
 
 

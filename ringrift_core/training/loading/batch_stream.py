@@ -39,7 +39,7 @@ VALIDATION_SAMPLES = 4_096
 # The share of the sampling weight that is equal for all samples. The rest is proportional to surprise, as in KataGo.
 WEIGHT_EVEN = 0.5
 WEIGHT_MAX = 4.0
-# Host memory for the window. On the small boards, a sample takes about 0.1 kB inflated and 1.2 kB replayed. Replaying
+# Host memory for the window. On the small boards, a sample takes about 60 bytes inflated and 1,300 replayed. Replaying
 # is a twentieth of the work of a CPU, but would hold up a GPU.
 CPU_CACHE_BYTES = 128 << 20
 GPU_CACHE_BYTES = 1 << 30

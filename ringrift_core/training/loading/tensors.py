@@ -10,7 +10,7 @@ releases resume unchanged.
 
 import logging
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from functools import partial
 from typing import Any
 
@@ -41,6 +41,13 @@ GPU_SCRATCH_BYTES = 256 << 20  # for 38,000 workers on the smallest board, and 4
 GPU_LANES = 16  # workers per warp; they branch a lot
 # Padded lists begin with this many slots per sample. Members are rare, but one sample may have hundreds.
 SLOTS_MIN = 16
+LIST_OF_FIELD = {
+    "ids": kernels.IDS,
+    "policy": kernels.IDS,
+    "rays": kernels.RAYS,
+    "member_of": kernels.MEMBERS,
+    "member_cell": kernels.MEMBERS,
+}
 
 logger = logging.getLogger(__name__)
 
@@ -165,25 +172,15 @@ class BatchTensorBuilder:
 
     def split_batches(self, plan: BatchPlan, arrays: dict[str, Tensor]) -> Iterator[Batch]:
         """Yield the batches in the result of `build_arrays`, on the device."""
+        # Each operation on a tensor may have to wait for the GIL, so a GPU's own batches get as few as possible.
         for number, starts in enumerate(plan.starts):
-            batch = {name: array[number].to(self._device) for name, array in arrays.items()}
-            ids, rays, members = starts[:, -1].tolist()
-            inputs = NetInputs(
-                cells=batch["cells"],
-                globals=batch["globals"],
-                counts=batch["counts"],
-                ids=batch["ids"][:ids],
-                rays=batch["rays"][:rays],
-                member_of=batch["member_of"][:members],
-                member_cell=batch["member_cell"][:members],
-            )
-            targets = TrainingTargets(
-                policy=batch["policy"][:ids],
-                value=batch["value"],
-                ownership=batch["ownership"],
-                score=batch["score"],
-                finish=batch["finish"],
-            )
+            batch = {name: array[number] for name, array in arrays.items()}
+            if not self.pads:
+                batch |= {name: batch[name][: starts[which, -1]] for name, which in LIST_OF_FIELD.items()}
+            if not batch["ids"].is_cuda:
+                batch = {name: tensor.to(self._device) for name, tensor in batch.items()}
+            inputs = NetInputs(**{field.name: batch[field.name] for field in fields(NetInputs)})
+            targets = TrainingTargets(**{field.name: batch[field.name] for field in fields(TrainingTargets)})
             yield inputs, targets, starts
 
     def _run_kernel(self, plan: BatchPlan, device: torch.device) -> dict[str, Tensor]:
@@ -218,7 +215,7 @@ class BatchTensorBuilder:
             "counts": starts[:, kernels.IDS].diff(),
         }
         for name in ("value", "score", "finish"):
-            arrays[name] = upload(getattr(samples, name)).index_select(0, draws).unflatten(0, by_batch)
+            arrays[name] = upload(getattr(samples, name))[draws.view(by_batch)]
         return arrays
 
     def _allocate_batches(self, plan: BatchPlan, device: torch.device) -> kernels.BatchArrays:

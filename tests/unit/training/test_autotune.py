@@ -184,7 +184,9 @@ def test_a_choice_of_either_precision_or_threads_is_measured(tmp_path, monkeypat
     assert (tuned.precision, tuned.threads) == chosen
 
 
-@pytest.mark.parametrize(("device", "expected"), [("cpu", [1, "quiet", 8]), ("cuda", [8, "wait", 8, "wait", "quiet", 8, "wait"])])
+@pytest.mark.parametrize(
+    ("device", "expected"), [("cpu", [1, "quiet", 8]), ("cuda", [8, "wait", 8, "wait", "quiet", 8, "wait"])]
+)
 def test_other_jobs_pause_only_after_the_warm_up_and_a_gpu_is_waited_for(monkeypatch, device, expected):
     events = []
     threads = []

@@ -136,7 +136,7 @@ def test_a_loaded_state_replaces_what_a_graph_has_recorded(gpu, batches):
     assert recorded.state_dict()["optimiser"]["param_groups"] == plain.state_dict()["optimiser"]["param_groups"]
 
 
-@pytest.mark.parametrize(("fault", "warnings"), [("reads", []), ("memory", ["SmallerBatch"])])
+@pytest.mark.parametrize(("fault", "warnings"), [("reads", ["NoCudaKernels"]), ("memory", ["SmallerBatch"] * 2)])
 def test_a_step_that_cannot_be_recorded_is_made_without_a_graph(gpu, batches, caplog, fault, warnings):
     def disturb(_net, arguments):
         counts = arguments[0].counts
@@ -148,7 +148,7 @@ def test_a_step_that_cannot_be_recorded_is_made_without_a_graph(gpu, batches, ca
     trainer = make_trainer()
     trainer.net.register_forward_pre_hook(disturb)
     assert_same_training(train(trainer, batches[:3]), train(make_trainer(has_graphs=False), batches[:3]))
-    assert [record.fallback for record in caplog.records] == ["NoCudaKernels", *warnings]
+    assert [record.fallback for record in caplog.records] == warnings
 
 
 def test_fp16_has_no_graph_because_the_host_decides_on_each_overflow(gpu, batches):

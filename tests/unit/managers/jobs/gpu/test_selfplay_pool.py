@@ -9,7 +9,7 @@ import pytest
 
 from managers.deciders.scheduling.job_resources import GPU_WAIT_S
 from managers.jobs.gpu.allocator import GpuAllocator
-from managers.jobs.gpu.memory_ledger import COOLDOWN_S, GIB, estimate_training_bytes
+from managers.jobs.gpu.memory_ledger import BATCHES_BYTES, COOLDOWN_S, GIB, estimate_training_bytes
 from managers.jobs.gpu.selfplay_pool import REPORT_EVERY_S, ROTATION_S, SelfplayGpuPool
 from managers.jobs.memory_budget import selfplay_processes_max
 from managers.jobs.progress_summary import format_progress
@@ -235,7 +235,7 @@ def test_a_run_that_ran_out_of_memory_beside_selfplay_gets_the_gpu_to_itself(sim
 @pytest.mark.parametrize("size", ["nano", "micro", "small", "huge"])
 def test_the_reserve_covers_the_counted_memory_of_a_run(board, size):
     task = training().model_copy(update={"game": f"{board}_2p", "size": None, "batch": 4096})
-    counted = process_bytes(board, size, 4096, training=True)
+    counted = BATCHES_BYTES + process_bytes(board, size, 4096, training=True)
     assert counted <= estimate_training_bytes(task, size, 1) <= max(3 * GIB, 2 * counted)
 
 
