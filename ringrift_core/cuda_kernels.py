@@ -11,8 +11,19 @@ from pathlib import Path
 from ringrift_core.config.version import ROOT
 from ringrift_core.cuda.ptx_cache import PACKAGED, Entry, load_ptx, ptx_file_name
 from ringrift_core.errors import CudaError
+from ringrift_core.nn.kernels.encoding import observe_states
+from ringrift_core.nn.kernels.policy_logits import read_net_outputs
+from ringrift_core.selfplay.slots.kernels.gumbel_games import advance_gumbel_games
+from ringrift_core.selfplay.slots.kernels.puct_games import advance_puct_games
+from ringrift_core.training.kernels.batches import write_batches
 
-CUDA_ENTRIES: tuple[Entry, ...] = ()
+CUDA_ENTRIES: tuple[Entry, ...] = (
+    advance_puct_games,
+    observe_states,
+    read_net_outputs,
+    write_batches,
+    advance_gumbel_games,
+)
 DRIVER_FILES = (Path("/dev/nvidiactl"), Path("/usr/lib/wsl/lib/libcuda.so.1"))  # of Linux and of WSL
 
 

@@ -59,6 +59,7 @@ from ringrift_core.search.kernels import (  # noqa: F401
 )
 from ringrift_core.selfplay.kernels import replay  # noqa: F401
 from ringrift_core.selfplay.slots.kernels import gumbel_games, host_batches, puct_games  # noqa: F401
+from ringrift_core.training.kernels import batches  # noqa: F401
 
 FIRST_GAMES = (
     ("score_decisions", "replay_games", "begin_game", "pack_legal_ids", "unpack_logits"),
