@@ -9,7 +9,7 @@ import subprocess
 from functools import cache
 from pathlib import Path
 
-VERSION = "0.6.0"
+VERSION = "0.7.0"
 ROOT = Path(__file__).parents[2]  # a checkout, or site-packages
 COMMIT_FILE = "config/commit.txt"  # a placeholder in a checkout; builds and `git archive` fill it in
 COMMIT = re.compile("[0-9a-f]{7,64}")

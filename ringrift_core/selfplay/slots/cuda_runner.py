@@ -17,6 +17,7 @@ from torch import Tensor
 from ringrift_core.cuda.kernel_call import KernelCall
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.nn.autotune.inference_settings import load_net_into_evaluator
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.search.evaluator import Evaluator
 from ringrift_core.selfplay.slots.games import SlotGames
@@ -125,6 +126,10 @@ class CudaRunner(SlotRunner):
         if id(evaluator) in self._batches and not self._batches[id(evaluator)][0].runs_current_net():
             self.wait()
         if id(evaluator) not in self._batches:
+            if evaluator.tuned_dtype == torch.float32 and self._device.type == "cuda":
+                # The tuner's batches wait for the CPU, so it can take fp32 for a small net. These batches do not.
+                evaluator.tuned_dtype = torch.float16
+                load_net_into_evaluator(evaluator, evaluator.net)
             size_max = count_batch_max(evaluator.net, len(self.status))
             self._batches[id(evaluator)] = [NetBatch(self.games, evaluator, size_max) for _ in range(BATCHES_PER_NET)]
         batches = self._batches[id(evaluator)]

@@ -71,7 +71,7 @@ def choose_runner(
     try:
         if (runner := _create_cuda_runner_if_faster(key, learner, settings, resources)) is not None:
             return runner
-    except (CudaError, torch.OutOfMemoryError) as error:
+    except (CudaError, RuntimeError) as error:  # PyTorch raises the latter, also for a lack of memory
         message = "cannot use the CUDA kernels, so selfplay searches on %d cores: %s"
         logger.warning(message, resources.threads, error, extra=ComputeFallback.KERNELS.log_extra)
     cuda_devices.release_memory()
