@@ -52,7 +52,7 @@ async def compile_ptx_files() -> dict[str, str]:
 def build_source_package(generated: Mapping[str, str] = NO_FILES) -> SourcePackage:
     """Pack this installation and the `generated` texts, by path. Raise StorageError if its files cannot be read."""
     try:
-        files = {**dict(_list_source_files()), **generated}
+        files: dict[str, Path | str] = {**dict(_list_source_files()), **generated}
         archive = build_archive(dict(sorted(files.items())))
     except (OSError, metadata.PackageNotFoundError) as error:
         raise StorageError(f"cannot package this RingRift installation: {error}") from error

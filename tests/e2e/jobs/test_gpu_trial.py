@@ -71,14 +71,14 @@ def failed(found: dict[str, Any]) -> dict[str, str]:
     return {it["check"]: it["text"] for it in found["findings"] if it["level"] == "fail"}
 
 
-def test_a_healthy_gpu_is_measured_with_a_job_on_every_core(machine: Machine):
+def test_a_healthy_gpu_is_measured_with_one_selfplay_job(machine: Machine):
     code, found = machine.examine()
     (gpu,) = found["measured"]["gpus"]
-    assert (gpu["selfplay"]["jobs"], gpu["selfplay"]["trouble"], gpu["training"]["trouble"]) == (4, "", "")
+    assert (gpu["selfplay"]["jobs"], gpu["selfplay"]["trouble"], gpu["training"]["trouble"]) == (1, "", "")
     assert gpu["sharing"]["training_share"] > 0
     assert gpu["net"]["computed_on"] == UUID
     assert gpu["net"]["precision"] == "bf16"
-    assert (gpu["sharing"]["selfplay"]["jobs"], gpu["sharing"]["net_changes"]) == (4, 6)
+    assert (gpu["sharing"]["selfplay"]["jobs"], gpu["sharing"]["net_changes"]) == (1, 6)
     assert gpu["sharing"]["growth_per_net_bytes"] == 0
     lines = failed(found)
     assert (code, found["ok"]) == ((1, False) if lines else (0, True))
