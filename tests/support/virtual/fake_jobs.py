@@ -42,7 +42,7 @@ class Pace:
     """How fast fake jobs are."""
 
     work_s: float = 5.0  # for a whole job, except selfplay
-    shard_s: float = 5.0
+    shard_s: float = 5.0  # with one thread
     shard_games: int = 2
     shard_samples: int = 2000
 
@@ -181,7 +181,7 @@ class FakeJob:
 
     async def _compute(self):
         pace = self._jobs.pace
-        await asyncio.sleep(pace.shard_s if self.request.kind == "selfplay" else pace.work_s)
+        await asyncio.sleep(pace.shard_s / self._spec.threads if self.request.kind == "selfplay" else pace.work_s)
         while fault := self._jobs.faults.get(self.request.kind):
             self._jobs.faults_hit.add(self.request.kind)
             if fault == "error":

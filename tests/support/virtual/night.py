@@ -5,7 +5,7 @@
     night.sleep(15 * 60)
     night.summary()["strength"]["text"]
 
-Jobs and the rental's time limits are short, and all other intervals are the shipped ones.
+Jobs, turns on a GPU and the rental's time limits are short, and all other intervals are the shipped ones.
 """
 
 import json
@@ -56,6 +56,7 @@ class RentedNight:
         self.folder = cluster.folder / OWNER
         cluster.jobs.follow_curve(curve)
         cluster.jobs.pace = PACE
+        cluster.patch.setattr("managers.jobs.gpu.selfplay_pool.TURN_S", PACE.shard_s)
         cluster.scheduler.timer_slack_s = TICK_S
         cluster.patch.setattr("p2p.cli.commands.loop.run_foreground_node", self._start_owner)
         cluster.patch.setattr("p2p.rental.sleep_inhibitor.inhibit_sleep", lambda _: nullcontext(""))

@@ -19,7 +19,7 @@ from tests.support.virtual.cluster import OUTSIDE
 from tests.support.virtual.rental import connect_provider
 from tests.support.virtual.ssh_server import serve_ssh
 
-CORES = 4  # enough to train while it plays; each further one costs a selfplay process
+CORES = 4  # enough to train while it plays; each further one costs a selfplay job
 GPU_BYTES = 24 << 30
 GB_PER_HOUR = 3.0  # each way
 WATCH_S = 2.0
