@@ -3,6 +3,7 @@
 GPU types are emulated in fp32, because many CPUs are slow in them.
 """
 
+from collections.abc import Sequence
 from copy import deepcopy
 from typing import Any
 
@@ -11,11 +12,17 @@ import torch
 import torch.nn.functional as F  # noqa: N812 - its usual name
 from torch.overrides import TorchFunctionMode
 
+from ringrift_core.game import GameBatch
+from ringrift_core.game.batch import IntArray
+from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.search.evaluator import Evaluation, Evaluator, Positions
-from ringrift_core.search.gumbel import RootResults
-from ringrift_core.selfplay.game_loop import ActiveGame, Selfplay
+from ringrift_core.search.kernels.graph_arrays import ROOT
+from ringrift_core.search.settings import PuctSettings
+from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
+from ringrift_core.selfplay.slots.kernels import game_arrays as ga
+from ringrift_core.selfplay.slots.runner import ThreadRunner
 
 PRECISIONS = ("fp32", "tf32", "fp16", "bf16", "int8", "limit")
 LIMIT_FACTOR = 4  # takes the error of the bundled nets in bf16 to about what autotune/accuracy.py allows
@@ -67,16 +74,51 @@ class AmplifiedErrorEvaluator:
         return Evaluation(logits, odds / odds.sum(1, keepdims=True))
 
 
+class RandomMoveRunner(ThreadRunner):
+    """Stops each game after each search, as for a spectator, and replaces its decision by a random one."""
+
+    def __init__(self, key: ConfigKey, settings: SelfplaySettings, slots: int, seed: int) -> None:
+        super().__init__(key, settings, slots, threads=1)
+        self._variant = GameBatch.start(key, 1).variant
+        self._rng = np.random.default_rng(seed)
+        self._root_node = ROOT if isinstance(settings.search, PuctSettings) else 0
+
+    def _play(self, slots: IntArray) -> None:
+        arrays = self.games.arrays
+        watched_slot = arrays.settings[ga.WATCHED_SLOT]
+        while len(slots):
+            for i, slot in enumerate(slots):
+                arrays.settings[ga.WATCHED_SLOT] = slot
+                super()._play(slots[i : i + 1])
+            decided = slots[arrays.status[slots] == ga.DECIDED]
+            if len(decided):
+                self._replace_decisions(decided)
+            slots = decided[decided != watched_slot]
+        arrays.settings[ga.WATCHED_SLOT] = watched_slot
+
+    def _replace_decisions(self, slots: IntArray) -> None:
+        games = self.games
+        nodes = len(games.searches.states) // len(self.status)
+        batch = GameBatch(games.board, self._variant, games.searches.states[slots * nodes + self._root_node])
+        legal = batch.legal()
+        choices = legal.ids[self._rng.integers(legal.offsets[:-1], legal.offsets[1:])]
+        batch.apply(choices)
+        games.arrays.states[slots] = batch.states
+        games.arrays.choices[slots, games.arrays.header[slots, ga.CHOICE_COUNT] - 1] = choices
+
+
 class CheatingPlayer(Selfplay):
     """Reports honest searches and plays something else."""
 
-    def _choose_and_record(self, games: list[ActiveGame], roots: RootResults, *, learner: bool) -> list[int]:
-        super()._choose_and_record(games, roots, learner=learner)
-        rng = np.random.default_rng(len(games[0].choices))
-        chosen = [int(rng.choice(roots.legal[i])) for i in range(len(games))]
-        for game, choice in zip(games, chosen, strict=True):
-            game.choices[-1] = choice
-        return chosen
+    def __init__(
+        self,
+        key: ConfigKey,
+        judges: Sequence[Evaluator],
+        settings: SelfplaySettings,
+        **options: Any,  # noqa: ANN401 - those of Selfplay
+    ) -> None:
+        options["runner"] = RandomMoveRunner(key, settings, options["slots"], options["seed"])
+        super().__init__(key, judges, settings, **options)
 
 
 def perturbed(net: Net, sigma: float) -> Net:

@@ -36,13 +36,14 @@ from ringrift_core.search.gumbel import GumbelSettings
 from ringrift_core.search.settings import selfplay_search_settings
 from ringrift_core.selfplay.concurrency import ConcurrentGameLimit, positions_per_game
 from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
-from ringrift_core.selfplay.shard_manifest import ShardHeader, ShardPlayer
+from ringrift_core.selfplay.shard_manifest import SAMPLES_MAX, ShardHeader, ShardPlayer
 from ringrift_core.selfplay.slots.runner import SlotRunner, ThreadRunner
 from ringrift_core.selfplay.unfinished_games import claim_unfinished, write_unfinished
 from ringrift_core.system.boot_clock import JumpProofClock
 
 REPORT_EVERY_S = 1.0
 UNFINISHED_FILE_SIZE = 1 << 27  # games times squared cells in one file, which the size of their records follows
+UNFINISHED_SAMPLES_PER_CELL = 2  # more than the mean of the games in play, which are half played
 
 logger = logging.getLogger(__name__)
 
@@ -140,14 +141,15 @@ def _resume_unfinished_games(folder: Path, selfplay: Selfplay, header: ShardHead
         resumed = min(len(games.counts), selfplay.free_slots)
         try:
             selfplay.resume(games)
+            wanted -= resumed
             write_unfinished(folder, games.slice_games(resumed, len(games.counts)), header)
         except StorageError as error:
             logger.warning("dropping unfinished games: %s", error)
-        wanted -= resumed
 
 
 def _save_unfinished_games(folder: Path, selfplay: Selfplay, slots: int, header: ShardHeader) -> None:
-    games_per_file = UNFINISHED_FILE_SIZE // Board.of(header.config_key.board_type).cell_count ** 2
+    cells = Board.of(header.config_key.board_type).cell_count
+    games_per_file = min(UNFINISHED_FILE_SIZE // cells**2, SAMPLES_MAX // (UNFINISHED_SAMPLES_PER_CELL * cells))
     try:
         for first in range(0, slots, games_per_file):
             write_unfinished(folder, selfplay.unfinished(slice(first, first + games_per_file)).columns, header)

@@ -20,8 +20,9 @@ def plug_in(kind: str, exact_max: int = 0) -> None:
     from ringrift_core.evaluation.matches import size_comparison
     from ringrift_core.jobs.runtime import gpu_priority
     from ringrift_core.nn.autotune import result_cache, speed_measurement
-    from ringrift_core.selfplay.game_loop import Selfplay
+    from ringrift_core.selfplay.slots.runner import ThreadRunner
     from tests.fake_gpu.fake_torch import install
+    from tests.fake_gpu.thread_placement import search_on_cores
 
     install(drivers, exact_max=exact_max)
     clock = drivers[0].clock
@@ -29,13 +30,16 @@ def plug_in(kind: str, exact_max: int = 0) -> None:
     # in real time, a lease would expire while the simulation waits for a loaded host
     vars(gpu_priority).update(time=clock, monotonic=clock, perf_counter=clock, sleep=drivers[0].sleep)
     result_cache.cache_dir = lambda: Path(os.environ[FOLDER])  # the tuner measures each simulated GPU anew
-    Selfplay._step_searches = partialmethod(step_and_charge, Selfplay._step_searches, drivers[0])
+    search_on_cores()
+    ThreadRunner.evaluate = partialmethod(evaluate_and_charge, ThreadRunner.evaluate, drivers[0])
 
 
-def step_and_charge(selfplay, step, driver, *, in_play):
-    before = selfplay.tally.batch_positions
-    step(selfplay, in_play=in_play)
-    driver.compute(SEARCH_S[selfplay._key.board_type] * (selfplay.tally.batch_positions - before))
+def evaluate_and_charge(runner, evaluate, driver, evaluator, slots):
+    """Evaluate a batch, and charge the searches that have led to it, which the job's threads share."""
+    evaluated = evaluate(runner, evaluator, slots)
+    threads = max(1, len(runner._threads))
+    driver.compute(SEARCH_S[runner.games.board.board_type] * len(evaluated) / threads)
+    return evaluated
 
 
 def main() -> None:

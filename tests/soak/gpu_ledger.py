@@ -74,13 +74,13 @@ def stored_seeds(node: NodeFolder, game: str) -> set[int]:
     return {seed for columns in stored for seed in columns.seeds.tolist()}
 
 
-def play_and_record(selfplay, numbers, play=Selfplay.play):
-    """`Selfplay.play` with a ledger."""
+def play_and_record(selfplay, numbers, play=Selfplay.play_records):
+    """`Selfplay.play_records` with a ledger."""
     known: set[int] = set()
     with Path(os.environ[FOLDER], f"{os.getpid()}.ledger").open("w", buffering=1) as ledger:
         for tick, games in enumerate(play(selfplay, numbers), 1):
             if tick % TICKS == 0:
-                seeds = {game.seed for game in selfplay._games if game is not None and game.targets}
+                seeds = set(selfplay.unfinished().columns.seeds.tolist())
                 net_changes = selfplay._first_evaluator // len(selfplay._evaluators)
                 reserved = sys.modules["torch"].cuda.memory_reserved()
                 ledger.write(json.dumps(Entry(net_changes, selfplay.playing_max, reserved, [*seeds - known])) + "\n")
@@ -89,5 +89,5 @@ def play_and_record(selfplay, numbers, play=Selfplay.play):
 
 
 if __name__ == "__main__":
-    setattr(Selfplay, "play", play_and_record)  # noqa: B010
+    setattr(Selfplay, "play_records", play_and_record)  # noqa: B010
     main()

@@ -113,7 +113,7 @@ def test_a_training_run_with_an_unreadable_window_is_not_removed(tmp_path):
 def test_unreadable_unfinished_games_are_not_deleted(tmp_path):
     path = write(tmp_path / f"{GAME}-1{SUFFIX}")
     with unreadable(path):
-        assert claim_unfinished(tmp_path, KEY, [], 0.0) == []
+        assert claim_unfinished(tmp_path, KEY, [], 0.0) is None
     assert path.exists()
 
 

@@ -84,12 +84,12 @@ class ShardWriter:
 
     def close(self) -> None:
         """Write all games, and pack the spool."""
-        self.flush()
-        self._report_results(0)
-        if self._spec.spool is not None:
-            self._queue.append(self._threads.submit(self._pack_spool, self._spec.spool, force=True))
-        self._report_results(0)
-        self._threads.shutdown()
+        with self._threads:  # also after an error, no thread outlives the writer
+            self.flush()
+            self._report_results(0)
+            if self._spec.spool is not None:
+                self._queue.append(self._threads.submit(self._pack_spool, self._spec.spool, force=True))
+            self._report_results(0)
 
     def _queue_shard(self, games: int) -> None:
         columns = ShardColumns.concatenate([columns for columns, _ in self._pending])

@@ -98,7 +98,7 @@ def test_a_job_changes_its_net_twice_and_loses_no_game(tmp_path: Path, command: 
     written = [number for shard in shards for number in shard.columns.numbers.tolist()]
     assert len(written) == len(set(written)) == done["written_games"] == done["games"]
     left = claim_unfinished(tmp_path / "left", ConfigKey.parse(GAME), digests[-1:], datetime.now(UTC).timestamp())
-    found = {*written, *(game.number for game in left)}
+    found = {*written, *left.numbers.tolist()}
     assert set(range(max(written))) <= found, "a game that ended had begun after these, so all of them have choices"
 
 

@@ -24,6 +24,7 @@ from ringrift_core.jobs.__main__ import main
 from ringrift_core.jobs.ddp import process_group
 from ringrift_core.nn.autotune import inference_settings
 from tests.e2e.programs.paced_job import pace_selfplay
+from tests.fake_gpu.thread_placement import search_on_cores
 
 UUIDS = ("aaaaaaaa-0000-0000-0000-000000000000", "bbbbbbbb-0000-0000-0000-000000000000")
 TYPE = "card"
@@ -119,6 +120,7 @@ def install_fake_gpus() -> None:
     setattr(torch, "inference_mode", torch.no_grad)  # noqa: B010 - which tensors of such a class do not know
     setattr(inference_settings, "CUDA_BATCHES", (16,))  # noqa: B010 - it is no faster than a CPU
     inference_settings.choose_device = process_group.choose_device = choose_device
+    search_on_cores()
     FakeGpuMode().__enter__()
 
 

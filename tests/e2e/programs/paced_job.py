@@ -13,14 +13,14 @@ REST_S = 0.05
 
 
 def pace_selfplay(rest_s=REST_S):
-    play = Selfplay.play
+    play = Selfplay.play_records
 
     def play_with_rests(selfplay, numbers):
         for games in play(selfplay, numbers):
             yield games
             time.sleep(rest_s)
 
-    Selfplay.play = play_with_rests
+    Selfplay.play_records = play_with_rests
 
 
 if __name__ == "__main__":

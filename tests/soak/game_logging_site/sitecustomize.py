@@ -22,8 +22,10 @@ class GameLoggingLoader(SourceFileLoader):
         add = module.ShardWriter.add
 
         def log_and_add(writer, games):
-            with open(os.environ["PLAYED_FILE"], "a") as file:
-                file.write("".join(f"{os.uname().nodename} {writer._players[0].sha256}\n" for _ in games))
+            if games:
+                learner = writer._take_header.__self__._players[0]
+                with open(os.environ["PLAYED_FILE"], "a") as file:
+                    file.write(f"{os.uname().nodename} {learner.sha256}\n" * len(games))
             add(writer, games)
 
         module.ShardWriter.add = log_and_add

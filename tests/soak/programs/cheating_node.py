@@ -15,21 +15,19 @@ from p2p.node import orchestrator
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs import selfplay
 from ringrift_core.jobs.__main__ import main as run_job
+from ringrift_core.jobs.runtime import shard_writer
 from ringrift_core.players.factory import NamedEvaluator, load_evaluator
 from ringrift_core.players.names import NET_FREE_DIGESTS
-from ringrift_core.selfplay.shard_io import read_shard, write_shard, write_shard_columns
+from ringrift_core.selfplay.shard_arrays import ShardColumns
+from ringrift_core.selfplay.shard_io import write_shard_columns
 
 JOB = (sys.executable, "-m", "tests.soak.programs.cheating_node", "job")
 LIE, OTHER_NET = "RINGRIFT_LIE", "RINGRIFT_OTHER_NET"
 
 
-def turned(folder: Path, *written: Any) -> Path:
-    """A shard in which the other seat has won."""
-    path = write_shard(folder, *written)
-    made = read_shard(path)
-    for each in (path, path.with_suffix(".json")):
-        each.unlink()
-    return write_shard_columns(folder, replace(made.columns, winners=3 - made.columns.winners), made.manifest.header)
+def turned(folder: Path, columns: ShardColumns, *others: Any) -> Path:
+    """Write a shard in which the other seat has won."""
+    return write_shard_columns(folder, replace(columns, winners=3 - columns.winners), *others)
 
 
 def under_its_name(model: str, key: ConfigKey, **options: Any) -> NamedEvaluator:
@@ -48,7 +46,7 @@ def lie(how: str) -> None:
 
             setattr(selfplay, "Selfplay", CheatingPlayer)  # noqa: B010 - mypy refuses to assign to a class
         case "winners":
-            setattr(selfplay, "write_shard", turned)  # noqa: B010
+            setattr(shard_writer, "write_shard_columns", turned)  # noqa: B010
         case "targets":
             setattr(selfplay, "load_evaluator", under_its_name)  # noqa: B010
 

@@ -1,7 +1,7 @@
 """Finished games for tests of shards: random play, concentrated policy targets with heavy tails."""
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -13,8 +13,10 @@ from ringrift_core.blob_digest import BlobRef
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING, GameEnding, PlayedGame
+from ringrift_core.selfplay.shard_arrays import SearchResults, ShardColumns
 from ringrift_core.selfplay.shard_io import read_shard, write_shard_columns
 from ringrift_core.selfplay.shard_manifest import ShardHeader, ShardPlayer
+from ringrift_core.selfplay.slots.records import GameRecords
 
 FULL_SHARE = 0.3
 OPENING_CHOICES = 4
@@ -86,6 +88,18 @@ def played_games(key: str = "hex8_2p", count: int = 8, seed: int = 1) -> list[Pl
         )
         for i in range(count)
     ]
+
+
+def to_records(games: Sequence[PlayedGame]) -> GameRecords:
+    """At least one game, as `Selfplay.play_records` yields them."""
+    columns = ShardColumns.from_games(games)
+    takeovers = np.array([game.takeover or 0 for game in games], np.int64)
+    return GameRecords(columns, takeovers, SearchResults.from_columns(columns))
+
+
+def from_columns(columns: ShardColumns) -> list[PlayedGame]:
+    """The games of some columns."""
+    return list(GameRecords(columns, np.zeros(len(columns.counts), np.int64), SearchResults.from_columns(columns)))
 
 
 def tamper_shard(folder: Path, path: Path, head: dict[str, Any] | None = None, **columns: Any) -> Path:

@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -15,14 +16,17 @@ from ringrift_core.commands.net import create_net_file
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.jobs import selfplay as job
+from ringrift_core.jobs.runtime import shard_writer
 from ringrift_core.jobs.selfplay import run_selfplay, selfplay_settings
 from ringrift_core.jobs.spec import SelfplaySpec, read_spec
 from ringrift_core.play.recorded_game import read_game
 from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING
+from ringrift_core.selfplay.shard_arrays import ShardColumns
 from ringrift_core.selfplay.shard_check import check_folder
 from ringrift_core.selfplay.shard_files import list_shard_paths
 from ringrift_core.selfplay.shard_io import Shard, read_shard
 from ringrift_core.system import boot_clock
+from tests.support.system.inline_executor import InlineExecutor
 
 
 def spec(out: Path, **changes: Any) -> SelfplaySpec:
@@ -142,7 +146,7 @@ def test_shards_are_cut_by_age_unless_deterministic(tmp_path: Path, monkeypatch:
     play(spec(tmp_path / "counted", slots=2))
     assert len(list_shard_paths(tmp_path / "aged")) > 1
     assert len(list_shard_paths(tmp_path / "counted")) == 1
-    monkeypatch.setattr(job, "GAMES_PER_SHARD", 5)
+    monkeypatch.setattr(shard_writer, "GAMES_PER_SHARD", 5)
     play(spec(tmp_path / "fives"))
     assert sorted(len(read_shard(path)) for path in list_shard_paths(tmp_path / "fives")) == [2, 5, 5]
 
@@ -184,6 +188,8 @@ def test_first_games_are_written_at_once_and_later_ones_within_half_a_minute(
     """With a clock that a tick moves by a second."""
     clock = {"s": 0.0}
     monkeypatch.setattr(job, "monotonic", lambda: clock["s"])
+    monkeypatch.setattr(shard_writer, "monotonic", lambda: clock["s"])
+    monkeypatch.setattr(shard_writer, "ThreadPoolExecutor", InlineExecutor)
     written: list[float] = []
     finished: list[float] = []
 
@@ -191,7 +197,7 @@ def test_first_games_are_written_at_once_and_later_ones_within_half_a_minute(
         if report["event"] == "shard":
             written.append(clock["s"])
             waiting = [moment for moment in finished if moment > (written[-2] if len(written) > 1 else -1.0)]
-            limit_s = 30.0 if len(written) > 1 else job.FIRST_SHARD_AGE_S
+            limit_s = 30.0 if len(written) > 1 else shard_writer.FIRST_SHARD_AGE_S
             assert clock["s"] - min(waiting, default=clock["s"]) <= limit_s + 1
         elif report["games"] > report["written_games"]:
             finished.append(clock["s"])
@@ -251,9 +257,23 @@ def test_a_sample_of_the_games_is_kept_with_what_the_search_saw(tmp_path: Path):
             assert game.choices[number] in [id_ for id_, _, _ in found.top] or number < 26
 
 
+def pack_by_number(folder: Path) -> bytes:
+    columns = only_shard(folder).columns
+    return ShardColumns.concatenate([columns.slice_games(i, i + 1) for i in np.argsort(columns.numbers)]).to_npz()
+
+
 def test_keeping_games_changes_no_game(tmp_path: Path):
     record = {"folder": tmp_path / "games", "bytes_max": 1}
     play(spec(tmp_path / "a", record=record))
     play(spec(tmp_path / "b"))
-    assert only_shard(tmp_path / "a").manifest.blob == only_shard(tmp_path / "b").manifest.blob
+    assert pack_by_number(tmp_path / "a") == pack_by_number(tmp_path / "b")  # a watched game ends later
     assert list((tmp_path / "games" / "selfplay").iterdir()) == []  # none fits into one byte
+
+
+def test_an_error_of_the_writers_thread_fails_a_job_without_an_end(tmp_path: Path, monkeypatch):
+    monkeypatch.setattr(shard_writer, "write_shard_columns", Mock(side_effect=StorageError("the disk is full")))
+    reports: list[dict[str, Any]] = []
+    endless = spec(tmp_path, games=0, sims=0, slots=2, deterministic=False, shard_seconds=0)
+    with pytest.raises(StorageError, match="the disk is full"):
+        run_selfplay(endless, reports.append, lambda: False)
+    assert {report["event"] for report in reports}.isdisjoint({"shard", "done"})

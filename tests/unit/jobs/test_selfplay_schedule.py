@@ -3,20 +3,28 @@
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock, patch
 
+import numpy as np
 import pytest
 
-from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.errors import StorageError
 from ringrift_core.jobs import selfplay
-from ringrift_core.jobs.runtime import net_reloader, recording
+from ringrift_core.jobs.runtime import net_reloader, recording, shard_writer
 from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.players.factory import NamedEvaluator
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
 from ringrift_core.selfplay.game_loop import SelfplayCounts
+from ringrift_core.selfplay.shard_arrays import ShardColumns
 from ringrift_core.selfplay.shard_files import list_shard_paths
 from ringrift_core.selfplay.shard_io import read_manifest
+from ringrift_core.selfplay.unfinished_files import list_unfinished, split_manifest_and_arrays
+from tests.support.builders.played_games import to_records
 from tests.support.builders.training_shards import KEY, games
+from tests.support.system.inline_executor import InlineExecutor
 from tests.support.system.module_clock import ModuleClock
+
+CELLS = 61  # of the board of KEY
 
 
 def load_fake_net(model, *_, **__):
@@ -32,7 +40,7 @@ class ScriptedJob:
 
     def __init__(self, folder, monkeypatch):
         self.folder = folder
-        self.clock = ModuleClock(monkeypatch, selfplay, net_reloader)
+        self.clock = ModuleClock(monkeypatch, selfplay, net_reloader, shard_writer)
         self.finishing = {}
         self.nets = {}
         self.in_play = []
@@ -46,6 +54,7 @@ class ScriptedJob:
         monkeypatch.setattr(selfplay, "Selfplay", self.start)
         monkeypatch.setattr(selfplay, "load_evaluator", load_fake_net)
         monkeypatch.setattr(net_reloader, "load_next_net", self.load_next_net)
+        monkeypatch.setattr(shard_writer, "ThreadPoolExecutor", InlineExecutor)
 
     def run(self, seconds, **changes):
         fields = {"model": str(self.link), "slots": 4, "unfinished": self.folder / "unfinished", **changes}
@@ -68,9 +77,10 @@ class ScriptedJob:
     def start(self, _key, evaluators, _settings, *, slots, **_):
         self.evaluators = evaluators
         self.playing_max = slots
+        self.free_slots = slots
         return self
 
-    def play(self, _numbers):
+    def play_records(self, _numbers):
         self.first_playing_max = self.playing_max
         supply = iter(games())
         while True:
@@ -79,16 +89,34 @@ class ScriptedJob:
             if net := self.nets.get(self.clock.elapsed_s):
                 self.link.unlink()
                 self.link.symlink_to(net)
-            yield [replace(next(supply), players=(0, 0)) for _ in range(self.finishing.get(self.clock.elapsed_s, 0))]
+            finished = [
+                replace(next(supply), players=(0, 0)) for _ in range(self.finishing.get(self.clock.elapsed_s, 0))
+            ]
+            yield to_records(finished) if finished else None
 
     def change(self, evaluators):
         self.evaluators = evaluators
 
     def resume(self, unfinished):
-        self.resumed += [game.number for game in unfinished]
+        numbers = unfinished.numbers[: self.free_slots].tolist()
+        self.resumed += numbers
+        self.free_slots -= len(numbers)
 
-    def unfinished(self):
-        return [replace(games()[number], players=(0, 0)) for number in self.in_play]
+    def unfinished(self, slots):
+        columns = ShardColumns.from_games([replace(game, players=(0, 0)) for game in games()])
+        return SimpleNamespace(columns=columns.select_games(np.isin(columns.numbers, self.in_play[slots])))
+
+    def leave(self, *numbers, **changes):
+        """Run a job that resumes nothing, and stops with these games in play."""
+        self.in_play = list(numbers)
+        with patch.object(selfplay, "claim_unfinished", return_value=None):
+            self.run(0, **changes)
+        self.in_play = []
+
+    def left(self):
+        """The numbers of the games in each file of unfinished games."""
+        files = [split_manifest_and_arrays(path.read_bytes()) for path in list_unfinished(self.folder / "unfinished")]
+        return sorted(ShardColumns.from_npz(arrays, manifest).numbers.tolist() for manifest, arrays in files)
 
 
 @pytest.fixture
@@ -106,17 +134,17 @@ def test_the_first_shard_comes_at_once_later_ones_by_age_and_the_last_at_the_sto
 
 
 def test_a_deterministic_job_cuts_its_shards_only_by_size(job, monkeypatch):
-    monkeypatch.setattr(selfplay, "GAMES_PER_SHARD", 2)
+    monkeypatch.setattr(shard_writer, "GAMES_PER_SHARD", 2)
     job.finishing = {1: 3, 3: 1}
     job.run(4, model="a", deterministic=True, shard_seconds=0)
     assert job.reported("shard", "games") == [(1, 2), (3, 2)]
 
 
 def test_spooled_games_are_reported_when_they_are_packed(job, monkeypatch):
-    monkeypatch.setattr(selfplay, "PACK_S", float("inf"))  # measured on the real clock
+    monkeypatch.setattr(shard_writer, "PACK_S", float("inf"))  # measured on the real clock
     job.finishing = {1: 1, 2: 1, 3: 1}
     job.run(4, spool=job.folder / "spool", shard_seconds=0)
-    assert job.reported("shard", "games") == [(1, 1), (4, 2)]
+    assert job.reported("shard", "games") == [(1.5, 1), (4, 2)]
     assert list_shard_paths(job.folder / "spool") == []
 
 
@@ -161,15 +189,46 @@ def test_the_next_job_resumes_the_games_that_a_net_has_begun(job, model, resumed
     assert job.resumed == resumed
 
 
-def test_unfinished_games_that_cannot_be_resumed_or_saved_do_not_fail_the_job(job, caplog):
-    def refuse(_games):
-        raise RulesError("illegal decision")
-
-    job.resume = refuse
-    job.in_play = [1]
-    (job.folder / "unfinished").touch()
+def test_unfinished_games_without_a_slot_stay_for_another_job(job):
+    job.leave(1, 2, 3, 4)
+    job.run(0, slots=3)
+    assert (job.resumed, job.left()) == ([1, 2, 3], [[4]])
     job.run(0)
-    assert "does not replay: illegal decision" in caplog.text
+    assert (job.resumed, job.left()) == ([1, 2, 3, 4], [])
+
+
+def test_a_job_resumes_as_many_files_as_it_needs(job):
+    for first in (1, 3, 5):
+        job.leave(first, first + 1)
+    job.run(0, slots=4)
+    (left,) = job.left()
+    assert len(left) == 2
+    assert sorted(job.resumed + left) == [1, 2, 3, 4, 5, 6]
+
+
+@pytest.mark.parametrize(
+    ("limit", "for_two_games"),
+    [("UNFINISHED_FILE_SIZE", 2 * CELLS**2), ("SAMPLES_MAX", 2 * CELLS * selfplay.UNFINISHED_SAMPLES_PER_CELL)],
+)
+def test_unfinished_games_that_exceed_one_file_are_saved_in_several(job, monkeypatch, limit, for_two_games):
+    monkeypatch.setattr(selfplay, limit, for_two_games)
+    job.leave(1, 2, 3, 4, 5, slots=8)
+    assert job.left() == [[1, 2], [3, 4], [5]]
+
+
+def test_unfinished_games_that_do_not_replay_are_dropped_and_the_next_file_is_tried(job, caplog):
+    job.leave(1, 2)
+    job.leave(3, 4)
+    job.resume = Mock(side_effect=[StorageError("illegal decision"), None])
+    job.run(0, slots=2)
+    assert caplog.messages == ["dropping unfinished games: illegal decision"]
+    assert (job.resume.call_count, job.left()) == (2, [])
+
+
+def test_unfinished_games_that_cannot_be_saved_do_not_fail_the_job(job, caplog):
+    (job.folder / "unfinished").touch()
+    job.in_play = [1]
+    job.run(0)
     assert "the unfinished games are lost" in caplog.text
 
 

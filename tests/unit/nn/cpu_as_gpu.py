@@ -27,6 +27,6 @@ class CpuAsGpu:
 
     def _create_net(self, net, device, dtype, *, compiled=False):
         gpu_net = GpuNet(net, torch.device("cpu"), dtype, compiled=compiled)
-        self.nets.add(gpu_net._net)
+        self.nets.add(gpu_net.net)
         self.devices.append(device)
         return gpu_net

@@ -1,16 +1,14 @@
-"""Wins within a turn: which are found, and what selfplay makes of them."""
+"""Wins within a turn: which are found, and how they correct a search."""
 
 import numpy as np
 import pytest
 
 from ringrift_core.game import GameBatch
-from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.search import win_finder
 from ringrift_core.search.evaluator import UniformEvaluator
 from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings
 from ringrift_core.search.win_finder import override_with_wins, winning_decision_mask
-from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
 from tests.support.builders.forced_wins import winners
 from tests.unit.search.fake_evaluators import late_states
 
@@ -74,14 +72,18 @@ def test_only_searches_with_a_win_are_corrected():
 
 
 @pytest.mark.parametrize("find_wins", [False, True])
-def test_selfplay_ends_in_the_first_turn_that_can_be_won(find_wins):
-    key, settings = ConfigKey.parse("square8_2p"), SelfplaySettings(sims=2, opening_max=0, find_wins=find_wins)
-    selfplay, missed = Selfplay(key, [UniformEvaluator()], settings, slots=8, seed=1), 0
-    for game in (it for done in selfplay.play(iter(range(8))) for it in done):
-        batch = GameBatch.start(key, 1)
-        for choice in game.choices:
-            wins = batch.legal().ids[winning_decision_mask(batch, np.array([0]))]
-            missed += len(wins) > 0 and choice not in wins
-            batch.apply(np.array([choice], np.int64))
-            batch.advance()
+def test_corrected_searches_end_a_game_in_the_first_turn_that_can_be_won(find_wins):
+    games = GameBatch.start("square8_2p", 8)
+    search = GumbelSearch(games.board, 2, len(games), GumbelSettings())
+    rng = np.random.default_rng(1)
+    missed = 0
+    while len(rows := np.flatnonzero(~games.over)):
+        search.begin(rows, games.states[rows], np.full(len(rows), 2), rng.integers(1, 1 << 30, len(rows)))
+        roots = search.run(UniformEvaluator(), rows)
+        if find_wins:
+            roots = override_with_wins(roots, games, rows)
+        masks = np.split(winning_decision_mask(games, rows), roots.legal.offsets[1:-1])
+        missed += sum(wins.any() and roots.best[i] not in roots.legal[i][wins] for i, wins in enumerate(masks))
+        games.apply(roots.best, rows)
+        games.advance()
     assert (missed == 0) == find_wins

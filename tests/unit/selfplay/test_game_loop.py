@@ -15,7 +15,8 @@ from ringrift_core.search.evaluator import Evaluation, Positions, UniformEvaluat
 from ringrift_core.search.settings import default_settings
 from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING, GameEnding
-from ringrift_core.selfplay.unfinished_games import replay_unfinished
+from ringrift_core.selfplay.shard_arrays import ShardColumns
+from ringrift_core.selfplay.slots import games as slot_games
 from tests.support.builders.training_shards import games, strip_policy_targets
 
 
@@ -138,7 +139,7 @@ def test_only_the_learner_makes_cheap_searches():
     selfplay = start_selfplay(4, opponent_shares=(1,), sims=2, cheap_sims=0, full_share=1e-9)
     run_ticks(selfplay.play(count()), 8)
     assert 0 < selfplay.tally.simulations < 2 * selfplay.tally.decisions
-    assert selfplay.unfinished() == [], "games without samples are not worth saving"
+    assert len(selfplay.unfinished()) == 0, "games without samples are not worth saving"
 
 
 def test_a_game_has_a_random_opening_then_sampled_decisions_then_the_best_ones():
@@ -156,9 +157,9 @@ def test_new_games_begin_only_up_to_the_limit():
     play = selfplay.play(count())
     for limit, in_play in [(2, 2), (5, 5), (1, 5)]:
         selfplay.playing_max = limit
-        next(play)
+        run_ticks(play, 2)  # a new game has its first sample after two
         assert [game.number for game in selfplay.unfinished()] == list(range(in_play))
-    assert selfplay.tally.batch_room == 12
+    assert selfplay.tally.batch_room == 24
 
 
 def test_a_change_of_players_restarts_the_searches_and_marks_the_takeover():
@@ -175,7 +176,8 @@ def test_a_change_of_players_restarts_the_searches_and_marks_the_takeover():
     selfplay.change([first])
     (game,) = selfplay.unfinished()
     assert game.takeover == len(game.choices) > 0
-    assert spectator.beginnings == [[], [], game.choices.tolist()]
+    run_ticks(play, 8)  # a recording begins with its first search
+    assert spectator.beginnings == [[], game.choices.tolist()]
 
 
 def test_resumed_games_are_played_to_their_end_and_only_the_first_slot_is_recorded():
@@ -185,17 +187,52 @@ def test_resumed_games_are_played_to_their_end_and_only_the_first_slot_is_record
     ]
     spectator = Spectator()
     selfplay = start_selfplay(2, spectator)
-    selfplay.resume(beginnings)
+    selfplay.resume(ShardColumns.from_games(beginnings))
     finished = {game.number: game for tick in selfplay.play(iter(())) for game in tick}
     assert sorted(finished) == [0, 1]
     for number, game in finished.items():
         assert game.choices[: game.takeover].tolist() == beginnings[number].choices.tolist()
         assert set(game.flags[game.takeover :]) == {FULL}
-        replayed = replay_unfinished(GameBatch.start("hex8_2p", 1), [game])
-        replayed.advance()
+        replayed = GameBatch.start("hex8_2p", 1)
+        for choice in game.choices:
+            replayed.apply([choice])
+            replayed.advance()
         assert GameEnding.of(replayed, [0]) == [game.ending]
     assert spectator.beginnings == [beginnings[0].choices.tolist()]
     assert (spectator.searches, spectator.endings) == (len(finished[0].targets), [finished[0].ending.plies])
+
+
+def shrink_records(monkeypatch):
+    """Give new slots no space for their records."""
+    monkeypatch.setattr(slot_games, "CHOICES_PER_CELL", 0)
+    monkeypatch.setattr(slot_games, "ENTRIES_PER_SQUARED_CELL", 0)
+
+
+def finish_games(selfplay, new_games):
+    """The bytes of a shard with all games, by number."""
+    finished = [game for tick in selfplay.play(iter(range(new_games))) for game in tick]
+    return ShardColumns.from_games(sorted(finished, key=lambda game: game.number)).to_npz()
+
+
+@pytest.mark.parametrize("version", [1, 2])
+def test_records_that_outgrow_their_arrays_change_no_game(monkeypatch, version):
+    changes = {"opening_max": 6, "search": default_settings(version)}
+    expected = finish_games(start_selfplay(2, **changes), 3)
+    shrink_records(monkeypatch)
+    assert finish_games(start_selfplay(2, **changes), 3) == expected
+
+
+def test_resumed_games_may_be_longer_than_the_arrays_and_continue_as_without_a_stop(monkeypatch):
+    stopped = start_selfplay(3, opening_max=6)
+    run_ticks(stopped.play(count()), 8)
+    shrink_records(monkeypatch)
+    resumed = start_selfplay(3)
+    resumed.resume(stopped.unfinished().columns)
+    assert finish_games(resumed, 0) == finish_games(stopped, 0)
+
+
+def test_a_shard_records_that_no_wins_were_looked_for():
+    assert SelfplaySettings().to_record()["find_wins"] is False
 
 
 @pytest.mark.parametrize(("version", "recorded"), [(1, None), (2, 2)])

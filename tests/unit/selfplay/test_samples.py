@@ -27,12 +27,13 @@ def slow_rows(key: str, game: PlayedGame) -> list[dict[str, Any]]:
             seats = [(board_game.player - 1 + r) % n for r in range(n)]
             agents = [board_game.agent_of_seat[seat] for seat in seats]
             target = game.targets[len(rows)]
+            offsets = np.array([0, len(target)])
             rows.append(
                 {
                     "cells": cells[0],
                     "globals": values[0],
                     "legal": legal,
-                    "policy": dequantize_policy(quantize_policy(target), np.array([0, len(target)])),
+                    "policy": dequantize_policy(quantize_policy(target, offsets), offsets),
                     "root_value": [game.root_values[len(rows)][agent - 1] for agent in agents],
                     "surprise": game.surprise[len(rows)],
                     "states": board_game.row,

@@ -71,11 +71,11 @@ def test_quantised_targets_stay_within_the_bound():
     for length in (2, 3, 80, 1100):
         for target in (random_target(rng, length), np.full(length, 1 / length, np.float32)):
             offsets = np.array([0, length])
-            found = dequantize_policy(quantize_policy(target), offsets)
+            found = dequantize_policy(quantize_policy(target, offsets), offsets)
             bound = np.sqrt(length * target.max()) / 255 + length * target.max() / 260_100
             assert np.abs(found - target).sum() / 2 <= bound
             assert found.sum() == pytest.approx(1, abs=1e-5)
-            assert quantize_policy(target).max() == 255
+            assert quantize_policy(target, offsets).max() == 255
 
 
 def with_choice(game, choice):

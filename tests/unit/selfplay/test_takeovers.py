@@ -85,7 +85,7 @@ def test_a_search_that_is_too_long_to_repeat_is_no_fault(tmp_path, games):
 def test_a_job_takes_over_saved_games_where_they_stopped(tmp_path):
     first, second = (Selfplay(KEY, [UniformEvaluator()], SETTINGS, slots=4, seed=seed) for seed in (1, 2))
     list(islice(first.play(iter(range(4))), 40))
-    write_unfinished(tmp_path, first.unfinished(), NET_HEAD)
+    write_unfinished(tmp_path, first.unfinished().columns, NET_HEAD)
     second.resume(claim_unfinished(tmp_path, KEY, [NET_DIGEST], NET_HEAD.created_at.timestamp()))
     takeovers = {game.number: game.takeover for batch in second.play(iter([4])) for game in batch}
     assert takeovers == {game.number: len(game.choices) for game in first.unfinished()} | {4: 0}

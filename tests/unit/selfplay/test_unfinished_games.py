@@ -12,21 +12,24 @@ import numpy as np
 import pytest
 
 from ringrift_core.commands.net import create_net_file
-from ringrift_core.errors import InvalidArgumentError, StorageError
-from ringrift_core.game import Game, GameBatch
+from ringrift_core.errors import StorageError
+from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
+from ringrift_core.search.evaluator import UniformEvaluator
 from ringrift_core.selfplay import unfinished_files
+from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.played_game import PlayedGame
+from ringrift_core.selfplay.shard_arrays import ShardColumns
 from ringrift_core.selfplay.shard_check import check_folder
 from ringrift_core.selfplay.shard_io import read_shard
 from ringrift_core.selfplay.shard_manifest import ShardHeader, ShardPlayer
 from ringrift_core.selfplay.unfinished_files import list_unfinished, store_unfinished_file
-from ringrift_core.selfplay.unfinished_games import claim_unfinished, replay_unfinished, write_unfinished
+from ringrift_core.selfplay.unfinished_games import claim_unfinished, write_unfinished
 from tests.support.builders import training_shards
-from tests.support.builders.played_games import shard_metadata
+from tests.support.builders.played_games import from_columns, shard_metadata
 
 KEY = ConfigKey.parse("hex8_2p")
 NOW_S = time.time()
@@ -55,6 +58,10 @@ def after(ticks: int) -> Callable[[], bool]:
     return lambda: next(count, None) is None
 
 
+def write_games(folder: Path, games: list[PlayedGame], header: ShardHeader) -> None:
+    write_unfinished(folder, ShardColumns.from_games(games), header)
+
+
 def begun(folder: Path, ticks: int = 60) -> list[PlayedGame]:
     """The games that a stopped job leaves, which stay in the folder."""
     run_selfplay(spec(folder), lambda _: None, after(ticks))
@@ -62,7 +69,7 @@ def begun(folder: Path, ticks: int = 60) -> list[PlayedGame]:
     content = path.read_bytes()
     games = claim_unfinished(folder / "left", KEY, [NET], NOW_S)
     store_unfinished_file(folder / "left", content)
-    return games
+    return from_columns(games)
 
 
 def test_the_next_job_finishes_what_a_stopped_one_was_playing(tmp_path: Path):
@@ -89,14 +96,14 @@ def test_the_next_job_finishes_what_a_stopped_one_was_playing(tmp_path: Path):
 
 def test_games_are_taken_once_and_only_while_they_are_fresh(tmp_path: Path):
     games = begun(tmp_path)
-    assert claim_unfinished(tmp_path / "left", ConfigKey.parse("hex8_3p"), [NET], NOW_S) == []
-    assert len(claim_unfinished(tmp_path / "left", KEY, [OTHER], NOW_S)) == len(games), "any learner goes on"
-    assert claim_unfinished(tmp_path / "left", KEY, [NET], NOW_S) == []
+    assert claim_unfinished(tmp_path / "left", ConfigKey.parse("hex8_3p"), [NET], NOW_S) is None
+    assert len(claim_unfinished(tmp_path / "left", KEY, [OTHER], NOW_S).counts) == len(games), "any learner goes on"
+    assert claim_unfinished(tmp_path / "left", KEY, [NET], NOW_S) is None
     for age_h, is_kept in ((2, True), (20, True), (50, False)):  # twelve turns on one core take two hours
-        write_unfinished(tmp_path / "left", games, HEAD)
+        write_games(tmp_path / "left", games, HEAD)
         (path,) = list_unfinished(tmp_path / "left")
         os.utime(path, (NOW_S, NOW_S))
-        assert bool(claim_unfinished(tmp_path / "left", KEY, [NET], NOW_S + 3600 * age_h)) == is_kept
+        assert (claim_unfinished(tmp_path / "left", KEY, [NET], NOW_S + 3600 * age_h) is not None) == is_kept
 
 
 def test_an_opponent_plays_on_if_the_next_job_has_it(tmp_path: Path):
@@ -107,8 +114,10 @@ def test_an_opponent_plays_on_if_the_next_job_has_it(tmp_path: Path):
         ([NET, HEURISTIC_V1_DIGEST], [(0, 0), (0, 1)]),
         ([OTHER, OTHER, HEURISTIC_V1_DIGEST], [(0, 0), (0, 2)]),
     ):
-        write_unfinished(tmp_path / "with", games, HEAD)
-        assert [game.players for game in claim_unfinished(tmp_path / "with", KEY, players, NOW_S)] == seated
+        write_games(tmp_path / "with", games, HEAD)
+        claimed = from_columns(claim_unfinished(tmp_path / "with", KEY, players, NOW_S))
+        assert [game.players for game in claimed] == seated
+        assert [game.choices.tolist() for game in claimed] == [game.choices.tolist() for game in games[: len(seated)]]
 
 
 @pytest.mark.parametrize("fault", ["illegal", "another target", "cut off"])
@@ -119,7 +128,7 @@ def test_games_that_nobody_can_have_played_are_left_out(tmp_path: Path, fault: s
         game = replace(game, choices=np.full_like(game.choices, 60_000))
     elif fault == "another target":
         game = replace(game, targets=[np.ones(2, np.float32) for _ in game.targets])
-    write_unfinished(left, [game], HEAD)
+    write_games(left, [game], HEAD)
     if fault == "cut off":
         (path,) = list_unfinished(left)
         path.write_bytes(path.read_bytes()[:-9])
@@ -134,7 +143,7 @@ def test_a_folder_keeps_few_files_and_only_valid_ones(tmp_path: Path, monkeypatc
     games = begun(tmp_path)
     monkeypatch.setattr(unfinished_files, "FILES_MAX", 2)
     for number in range(4):
-        write_unfinished(tmp_path / "few", games[number:], HEAD)
+        write_games(tmp_path / "few", games[number:], HEAD)
     assert len(list_unfinished(tmp_path / "few")) == 2
     with pytest.raises(StorageError):
         store_unfinished_file(tmp_path / "few", b"anything")
@@ -151,11 +160,11 @@ def test_a_folder_keeps_few_files_and_only_valid_ones(tmp_path: Path, monkeypatc
     ids=["other game", "other rules", "damaged", "too large"],
 )
 def test_a_foreign_or_damaged_file_is_deleted_and_gives_no_games(tmp_path, monkeypatch, caplog, old, new, warning):
-    write_unfinished(tmp_path, [replace(training_shards.games()[0], players=(0, 0))], shard_metadata())
+    write_games(tmp_path, [replace(training_shards.games()[0], players=(0, 0))], shard_metadata())
     (path,) = list_unfinished(tmp_path)
     monkeypatch.setattr(unfinished_files, "BYTES_MAX", path.stat().st_size + 100)
     path.write_bytes(path.read_bytes().replace(old, new, 1))
-    assert claim_unfinished(tmp_path, KEY, [NET], NOW_S) == []
+    assert claim_unfinished(tmp_path, KEY, [NET], NOW_S) is None
     assert not path.exists()
     assert warning in caplog.text
     assert bool(caplog.text) == bool(warning)
@@ -163,7 +172,9 @@ def test_a_foreign_or_damaged_file_is_deleted_and_gives_no_games(tmp_path, monke
 
 def test_a_policy_target_must_have_one_entry_for_each_legal_decision():
     game = training_shards.games()[0]
-    forged = replace(game, targets=[game.targets[0], game.targets[1][1:]])
+    forged = replace(game, targets=[game.targets[0], game.targets[1][1:], *game.targets[2:]])
     choice = np.flatnonzero(game.policy_target_mask)[1]
-    with pytest.raises(InvalidArgumentError, match=f"policy target of choice {choice} "):
-        replay_unfinished(GameBatch.start(KEY, 1), [forged])
+    selfplay = Selfplay(KEY, [UniformEvaluator()], SelfplaySettings(), slots=2, seed=1)
+    with pytest.raises(StorageError, match=f"game 1 does not replay at choice {choice}: .*target"):
+        selfplay.resume(ShardColumns.from_games([game, forged]))
+    assert selfplay.free_slots == 2

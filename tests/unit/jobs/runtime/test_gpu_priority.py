@@ -112,7 +112,7 @@ def test_matches_take_turns_beside_a_run_and_can_stop_while_they_wait():
 
 def test_a_measurement_pauses_selfplay_and_matches():
     with pause_other_gpu_jobs():
-        assert list(islice(SelfplayPauser().iter_ticks_with_pauses(repeat(["game"])), 3)) == [["game"], [], []]
+        assert list(islice(SelfplayPauser().iter_ticks_with_pauses(repeat(["game"])), 3)) == [["game"], None, None]
         assert GpuYieldThrottle(stop_after(9))()
     assert not GpuYieldThrottle(stop_after(9))()
 

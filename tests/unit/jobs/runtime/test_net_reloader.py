@@ -14,7 +14,7 @@ from ringrift_core.commands.net import create_net_file
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs import selfplay as job
-from ringrift_core.jobs.runtime import net_reloader
+from ringrift_core.jobs.runtime import net_reloader, shard_writer
 from ringrift_core.jobs.runtime.net_reloader import load_next_net
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import SelfplaySpec
@@ -107,11 +107,11 @@ def test_a_job_changes_its_net_twice_and_loses_no_game(nets: Nets):
 def test_games_that_ended_before_the_change_count_for_the_net_that_played_them(
     nets: Nets, monkeypatch: pytest.MonkeyPatch
 ):
-    monkeypatch.setattr(job, "FIRST_SHARD_AGE_S", 3600)
+    monkeypatch.setattr(shard_writer, "FIRST_SHARD_AGE_S", 3600)
     reports = play(nets, {4: "b"}, shard_seconds=3600)
     (change,) = (number for number, it in enumerate(reports) if it["event"] == "net")
     before = reports[change - 1]
-    assert before["event"] == "shard"
+    assert next(it["games"] for it in reports if it["event"] == "shard") == before["games"]
     assert list(played(nets).values()).count(nets.digest("a")) == before["games"] > 0
 
 
