@@ -12,6 +12,7 @@ from ringrift_core.selfplay.game_loop import Selfplay
 from ringrift_core.selfplay.shard_arrays import ShardColumns
 from ringrift_core.selfplay.shard_files import list_shard_paths
 from ringrift_core.selfplay.shard_io import read_shard
+from ringrift_core.selfplay.slots.kernels import game_arrays as ga
 from ringrift_core.selfplay.unfinished_files import list_unfinished, split_manifest_and_arrays
 from tests.fake_gpu.driver import FOLDER
 from tests.fake_gpu.gpu_job import main
@@ -80,7 +81,9 @@ def play_and_record(selfplay, numbers, play=Selfplay.play_records):
     with Path(os.environ[FOLDER], f"{os.getpid()}.ledger").open("w", buffering=1) as ledger:
         for tick, games in enumerate(play(selfplay, numbers), 1):
             if tick % TICKS == 0:
-                seeds = set(selfplay.unfinished().columns.seeds.tolist())
+                header = selfplay._games.arrays.header
+                has_sample = (selfplay._runner.status != ga.EMPTY) & (header[:, ga.SAMPLE_COUNT] > 0)
+                seeds = set(header[has_sample, ga.SEED].view("uint64").tolist())
                 net_changes = selfplay._first_evaluator // len(selfplay._evaluators)
                 reserved = sys.modules["torch"].cuda.memory_reserved()
                 ledger.write(json.dumps(Entry(net_changes, selfplay.playing_max, reserved, [*seeds - known])) + "\n")

@@ -141,13 +141,16 @@ class SlotGames:
         header = self.memory.read(self.arrays.header, slots)
         choices = int(header[:, ga.CHOICE_COUNT].max()) + 1
         entries = int(header[:, ga.ENTRY_COUNT].max()) + count_decisions_max(self.board)
+        # Slots that have never had a game are not copied, because untouched pages take no main memory.
+        choice_counts = self.memory.read(self.arrays.header, (slice(None), ga.CHOICE_COUNT))
+        used = int(np.flatnonzero(choice_counts).max(initial=-1)) + 1
         for name, column in RECORD_LENGTHS.items():
             length = entries if column == ga.ENTRY_COUNT else choices
             old = getattr(self.arrays, name)
             if old.shape[1] < length:
                 dtype = self.memory.read(old, slice(0)).dtype
                 new = self.memory.zeros((len(old), int(GROWTH * length), *old.shape[2:]), dtype)
-                new[:, : old.shape[1]] = old
+                new[:used, : old.shape[1]] = old[:used]
                 self.arrays = self.arrays._replace(**{name: new})
 
     def restart_searches(self, slots: IntArray) -> None:

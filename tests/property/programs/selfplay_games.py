@@ -23,7 +23,7 @@ def play_games() -> dict[str, object]:
     for version in (1, 2):
         settings = replace(SETTINGS, search=default_settings(version))
         first, second = (Selfplay(KEY, players, settings, slots=2, seed=1) for _ in range(2))
-        list(islice(first.play(iter(range(2))), 16))
+        list(islice(first.play(iter(range(2))), 28))
         second.resume(first.unfinished().columns)
         list(islice(second.play(iter(())), 8))
         games += second.unfinished()
