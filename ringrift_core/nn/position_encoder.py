@@ -46,7 +46,7 @@ class PositionEncoder:
         def observe(thread: int) -> None:
             share = thread * len(rows) // threads, (thread + 1) * len(rows) // threads
             scratch = (np.empty(shape, np.int64) for shape in tactics_scratch_shapes(self._board, blocks=1))
-            arrays = (positions.states, rows, *scratch, cells, global_fields)
+            arrays: list[npt.NDArray[Any]] = [positions.states, rows, *scratch, cells, global_fields]
             encoding.observe_states(*share, self._geometry, *map(jit.as_kernel_arg, arrays))
 
         map_in_threads(observe, range(threads), threads)

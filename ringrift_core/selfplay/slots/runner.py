@@ -10,6 +10,7 @@ import numpy as np
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.batch import IntArray, RaggedIds
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.game.rules import jit
 from ringrift_core.search.allocation import as_kernel_args
 from ringrift_core.search.evaluator import NOT_FINITE, Evaluator, Positions, check_evaluation
 from ringrift_core.search.kernels.tree_arrays import UNLIMITED
@@ -99,15 +100,15 @@ class ThreadRunner(SlotRunner):
         kernel_arrays = self._bind_arguments()[1]
         offsets = counts_to_offsets(arrays.legal_counts[slots])
         legal = RaggedIds(np.empty(offsets[-1], np.uint16), offsets)
-        batch = as_kernel_args(slots), as_kernel_args(offsets)
-        pack_legal_ids(*batch, kernel_arrays.legal, as_kernel_args(legal.ids))
+        batch = jit.as_kernel_arg(slots), jit.as_kernel_arg(offsets)
+        pack_legal_ids(*batch, kernel_arrays.legal, jit.as_kernel_arg(legal.ids))
 
         leaves = arrays.leaves[slots]
         positions = Positions(games.board, games.players, games.searches.states, leaves, legal, len(self._threads) or 1)
         evaluation = evaluator.evaluate(positions)
         check_evaluation(evaluation, legal, games.players)
         logits = np.require(evaluation.logits, np.float32, ["C", "W"])
-        unpack_logits(*batch, as_kernel_args(logits), kernel_arrays.logits)
+        unpack_logits(*batch, jit.as_kernel_arg(logits), kernel_arrays.logits)
         arrays.values[slots] = 0
         arrays.values[slots, : games.players] = evaluation.values
         return slots
