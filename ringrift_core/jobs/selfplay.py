@@ -1,8 +1,9 @@
 """The selfplay job: plays games and writes the finished ones to a shard every 30 seconds or 256 games.
 
 In an empty folder the first shard comes after a second. A stopped job leaves its unfinished games to the next one; a
-killed job loses them and those of the last 30 seconds, never part of a shard. With `deterministic` only the number of
-games decides when a shard is written, so the same spec gives the same shards on the same kind of CPU.
+killed job loses them, those of the last 30 seconds and those that wait for the disk, never part of a shard. With
+`deterministic` only the number of games decides when a shard is written, so the same spec gives the same shards on the
+same kind of CPU.
 
 A node's job continues its games with the next net of the configuration (runtime/net_reloader.py). With a
 `spool` the shards of all jobs of a machine are packed into larger ones (selfplay/spool.py).

@@ -13,6 +13,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from ringrift_core.jobs.runtime.shard_writer import QUEUE_MAX
 from ringrift_core.selfplay.shard_check import check_folder
 from ringrift_core.selfplay.shard_files import list_shard_paths
 from tests.support.system.cli_runner import run_cli
@@ -90,9 +91,14 @@ def test_kill_9_loses_the_games_in_flight_and_the_unwritten_ones_only(tmp_path: 
             json.loads(line) for line in (first + job.communicate()[0]).splitlines(keepends=True) if line.endswith("\n")
         ]
         acknowledged += [report["name"] for report in reports if report["event"] == "shard"]
+        written_games = 0
         for report in reports:
-            if report["event"] == "progress":
-                assert report["games"] - report["written_games"] < 256
+            if report["event"] == "shard":
+                assert report["games"] <= 256
+                written_games += report["games"]
+            elif report["event"] == "progress":
+                assert report["written_games"] == written_games
+                assert report["games"] - written_games < 256 * (1 + QUEUE_MAX), "the next shard, and the queued ones"
     verdicts = check_folder(folder, 0.0).verdicts
     sound = [verdict.path.name for verdict in verdicts if verdict.fault is None]
     assert acknowledged
