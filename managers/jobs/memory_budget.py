@@ -35,17 +35,9 @@ def job_memory_budget(kind: str, cores: int, settings: Settings, processes: int 
 
 def gpu_selfplay_budget(host_bytes: int, gpus: int, settings: Settings) -> MemoryBudget:
     """Compute the budget of the one selfplay process of a GPU: an equal part of the memory that training leaves."""
-    share_bytes = max(_bytes_beside_training(host_bytes, gpus) // gpus, ceil(GPU_SELFPLAY_BYTES / PLANNED_SHARE))
+    spare_bytes = host_bytes - TRAINING_RESERVE_BYTES - RANK_RESERVE_BYTES * (gpus - 1)
+    share_bytes = max(spare_bytes // gpus, ceil(GPU_SELFPLAY_BYTES / PLANNED_SHARE))
     return _limit_share("selfplay", share_bytes, settings)
-
-
-def selfplay_processes_max(host_bytes: int, gpus: int) -> int:
-    """Return how many GPU selfplay processes fit a host's memory beside training, but at least one per GPU."""
-    return max(gpus, _bytes_beside_training(host_bytes, gpus) // GPU_SELFPLAY_BYTES)
-
-
-def _bytes_beside_training(host_bytes: int, gpus: int) -> int:
-    return host_bytes - TRAINING_RESERVE_BYTES - RANK_RESERVE_BYTES * max(0, gpus - 1)
 
 
 def _limit_share(kind: str, share_bytes: int, settings: Settings, processes: int = 1) -> MemoryBudget:

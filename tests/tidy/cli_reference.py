@@ -127,12 +127,18 @@ NOTES = {
         "`judge_share` (share of the time)."
     ),
     "ringrift bench selfplay": (
-        "JSON keys: `game`, `sims`, `seconds`, `runs`, `cpu`, `results`: per net `arch`, `precision`, `slots`, "
-        "`judged_per_s` (by selfplay), `forward_per_s` (the net and the selection of legal moves alone, on "
-        "batches that are already encoded), `evaluate_per_s` (including encoding and reading back), "
-        "`share_of_forward`, `share_of_evaluate` (medians of each run against the bare runs around it), "
-        "`batch_fill`, `cached_share`, `forced_judged`, `distinct_per_decision`, `decisions_per_s`, "
-        "`legal_per_position`, `to_device_bytes_per_position`, `from_device_bytes_per_position`. Uses one core."
+        "Prints a line for each game, size and `--search-on`. The net is the bundled one, grown to the size; a "
+        "size below `nano` has random weights. Games are at all stages, and all searches are full. The loop plays "
+        "a trained net with `--search-version 2 --sims 64`. JSON keys: `game`, `sims`, `search_version`, "
+        "`seconds`, `runs`, `threads`, `slots`, `seed`, `may_compile`, `cpu`, `gpu` (or null), `results`: per line "
+        "`game`, `arch`, `precision`, `compiled`, `search_on`, `slots`, `samples_per_s`, `decisions_per_s`, "
+        "`judged_per_s` (evaluations by selfplay), `forward_per_s` (the net alone in PyTorch, on encoded batches "
+        "that are on its device), `forward_is_graph` (it ran as a CUDA graph on selfplay's largest batch, as it "
+        "does on a GPU that can load the kernels), `evaluate_per_s` (the evaluator, including encoding and reading "
+        "back; on a CPU it uses faster kernels than PyTorch), `share_of_forward`, `share_of_evaluate` (medians of "
+        "each run against the bare runs around it), `batch_fill`, `cached_share`, `forced_judged`, "
+        "`distinct_per_decision`, and the evaluator's `legal_per_position`, `to_device_bytes_per_position` and "
+        "`from_device_bytes_per_position` (0 if the search is on cuda, which bypasses it)."
     ),
     "ringrift loop": (
         "How to run, watch and halt it: [the loop](../guide/node.md). Settings: "

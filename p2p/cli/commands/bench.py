@@ -1,6 +1,7 @@
 """The commands `ringrift bench`: speed of the engine, the search, selfplay and training."""
 
 import json
+from enum import StrEnum
 from pathlib import Path
 from typing import Annotated
 
@@ -17,6 +18,14 @@ from p2p.cli.shared_options import (
 )
 
 bench = typer.Typer(help="Measure the speed of the engine, search, selfplay and training.", no_args_is_help=True)
+
+
+class SearchPlacement(StrEnum):
+    """Where selfplay searches."""
+
+    AUTO = "auto"
+    CUDA = "cuda"
+    CORES = "cores"
 
 
 @bench.command()
@@ -61,25 +70,61 @@ def bench_search(
 
 @bench.command("selfplay")
 def bench_selfplay(
-    game: GameOption = None,
+    game: Annotated[
+        str | None, typer.Option(help="Games, separated by commas, such as hex8_2p,square8_4p; or all.")
+    ] = None,
     board_type: BoardOption = None,
     num_players: PlayersOption = None,
     size: Annotated[list[str] | None, typer.Option(help="Net sizes (repeatable; default micro and nano).")] = None,
-    sims: Annotated[int, typer.Option(min=0, help="Simulations per decision.")] = 16,
+    sims: Annotated[int, typer.Option(min=0, max=100_000, help="Simulations per decision.")] = 16,
+    search_version: Annotated[int, typer.Option(min=1, max=2, help="Version of the search.")] = 1,
+    search_on: Annotated[
+        list[SearchPlacement] | None,
+        typer.Option(help="Where to search: cuda, cores, or auto as a job chooses (repeatable; default auto)."),
+    ] = None,
+    threads: Annotated[int, typer.Option(min=1, max=1024, help="Threads of a search on the cores.")] = 1,
+    slots: Annotated[
+        int | None, typer.Option(min=1, max=65_536, help="Games at once (default: as many as a job plays).")
+    ] = None,
+    may_compile: Annotated[
+        bool, typer.Option("--compile", help="On a GPU, compile the net if that is faster, as a long job does.")
+    ] = False,
     seconds: Annotated[float, typer.Option(min=0.1, help="Length of a run.")] = 8.0,
-    runs: Annotated[
-        int, typer.Option(min=1, help="Number of runs; each alternates with a run of the net's forward pass alone.")
-    ] = 5,
+    runs: Annotated[int, typer.Option(min=1, help="Number of runs; each alternates with a run of the net alone.")] = 5,
     seed: Annotated[int, typer.Option(min=0, max=SEED_MAX, help="Seed for the weights and games.")] = 1,
     as_json: JsonOption = False,
 ) -> None:
-    """Compare the speed of selfplay on one core with the bare forward pass of the same net."""
-    from ringrift_core.commands.bench.selfplay import bench_selfplay as run
-    from ringrift_core.commands.bench.selfplay import format_selfplay_report
+    """Compare the speed of selfplay with that of its net alone, on the GPU if there is one."""
+    from ringrift_core.commands.bench import selfplay
 
+    games = resolve_games(game, board_type, num_players)
     compile_kernels()
-    report = run(resolve_game(game, board_type, num_players), size or ["micro", "nano"], sims, seconds, runs, seed)
-    typer.echo(json.dumps(report) if as_json else format_selfplay_report(report))
+    options = selfplay.SelfplayBenchOptions(
+        sims=sims,
+        search_version=search_version,
+        seconds=seconds,
+        runs=runs,
+        threads=threads,
+        slots=slots,
+        seed=seed,
+        may_compile=may_compile,
+    )
+    results = selfplay.bench_selfplay(games, size or ["micro", "nano"], search_on or [SearchPlacement.AUTO], options)
+    if as_json:
+        typer.echo(json.dumps(selfplay.build_selfplay_report(games, options, list(results))))
+        return
+    for line in selfplay.format_selfplay_table(options, results):
+        typer.echo(line)
+
+
+def resolve_games(games: str | None, board_type: str | None, num_players: int | None) -> list[str]:
+    """Resolve options as `resolve_game` does, where --game may be a list with commas, or `all`."""
+    from ringrift_core.game.config_key import CONFIG_KEYS
+
+    if games is None:
+        return [resolve_game(None, board_type, num_players)]
+    names = map(str, CONFIG_KEYS) if games.lower() == "all" else games.split(",")
+    return [resolve_game(name, board_type, num_players) for name in names]
 
 
 @bench.command("train")

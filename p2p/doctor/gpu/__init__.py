@@ -2,6 +2,6 @@
 
 Open first: benchmark.py, which sets the order of the measurements. job_runner.py runs the
 jobs as a node does, and workload_meter.py and monitors.py measure them. bare_net.py is the program
-that computes the net alone, and all_reduce.py checks that several GPUs can train together.
+that runs the measurements of `ringrift bench`, and all_reduce.py checks that several GPUs can train together.
 benchmark_verdicts.py evaluates the records of results.py, without I/O.
 """

@@ -1,70 +1,63 @@
-"""`python -m p2p.doctor.gpu.bare_net SPEC_FILE`: benchmarks a net alone on the GPU that this process sees.
+"""`python -m p2p.doctor.gpu.bare_net SPEC_FILE`: runs the measurements of `ringrift bench` on this process's GPU.
 
-It runs like a node's job, and writes one report. The positions and samples are prepared before timing starts, so the
-speeds are upper bounds for selfplay and training. With `only_make`, it only writes a net with random weights.
+It runs like a node's job, and writes one report: the accuracy of the net, its speed alone, which bounds that of
+selfplay and training, and the speed of selfplay without the rest of a job. With `only_make`, it only writes the net.
 """
 
 import itertools
 import json
 import sys
-from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import UTC, datetime
+from math import inf
 from pathlib import Path
-from time import perf_counter
 
 import numpy as np
 import torch
-from torch import nn
 
-from p2p.doctor.gpu.results import NetBenchmarkResult, NetBenchmarkSpec
-from ringrift_core.config.net_sizes import NET_VERSION
-from ringrift_core.errors import RulesError
+from p2p.doctor.gpu.results import NetBenchmarkResult, NetBenchmarkSpec, SearchResult
+from ringrift_core.commands.bench.selfplay import SelfplayBenchOptions, create_benchmark_net, measure_selfplay
+from ringrift_core.commands.bench.train import PRELOADED_BATCHES, BatchFeed, create_trainer, measure_samples_per_s
+from ringrift_core.config.environment import allow_all_gpu_queues
+from ringrift_core.errors import CudaError, RulesError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.runtime.lifecycle import exit_with_parent
 from ringrift_core.nn.autotune.accuracy import policy_softmax
 from ringrift_core.nn.autotune.inference_settings import choose_device, make_evaluator, random_positions
 from ringrift_core.nn.autotune.speed_measurement import GPU_PRECISIONS
-from ringrift_core.nn.backends import cuda_devices, gpu_net
+from ringrift_core.nn.backends import cuda_devices
 from ringrift_core.nn.formats.checkpoint import load_checkpoint, save_checkpoint
 from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.names import expert_net_path
-from ringrift_core.search.evaluator import Positions
-from ringrift_core.training.loading.batch_feed import open_batch_feed
+from ringrift_core.search.settings import selfplay_search_settings
+from ringrift_core.selfplay.slots.cuda_check import check_cuda_kernels
+from ringrift_core.selfplay.slots.settings import SelfplaySettings
+from ringrift_core.selfplay.slots.timing import prepare_net_alone
 from ringrift_core.training.loading.batch_stream import SampleStream
 from ringrift_core.training.loading.tensors import BatchTensorBuilder
-from ringrift_core.training.process_rank import Rank
 from ringrift_core.training.replay_window.window_builder import ShardReader, build_replay_window
-from ringrift_core.training.trainer import Trainer, TrainerSettings
 
-CALLERS = 3  # threads that feed the GPU with ready positions
 COMPARED = 64  # positions compared with the CPU's results; few, because the CPU is slow
-MEASURE_S = 2.0  # duration of each speed measurement
-WARMUP_CALLS = 3
-READY = 8  # number of preloaded batches that training cycles through
-# Standard deviation of the random values that replace a new net's all-zero weights, which would run faster.
-WEIGHT = 0.02
+MEASURE_S = 2.0  # duration of each measurement of the net alone
+SELFPLAY_S = 5.0
+WARM_UP_STEPS = 3  # they load the kernels and record the graph
 
 
 def main() -> int:
     """Write the report."""
     exit_with_parent(lambda: sys.exit(1))
+    allow_all_gpu_queues()
     spec = NetBenchmarkSpec.model_validate_json(Path(sys.argv[1]).read_text(encoding="utf-8"))
-    report = {"sha256": write_random_net(spec)} if spec.only_make else {"net": benchmark_net(spec).model_dump()}
+    report = {"sha256": write_net(spec)} if spec.only_make else {"net": benchmark_net(spec).model_dump()}
     print(json.dumps({"event": "done", **report}), flush=True)  # noqa: T201 - the protocol of a job
     return 0
 
 
-def write_random_net(spec: NetBenchmarkSpec) -> str:
-    """Write a net with random weights; returns the digest of its file."""
-    torch.manual_seed(1)
-    net = Net(ConfigKey.parse(spec.game), spec.size, NET_VERSION)
-    for parameter in net.parameters():
-        if not parameter.any():
-            nn.init.normal_(parameter, std=WEIGHT)
+def write_net(spec: NetBenchmarkSpec) -> str:
+    """Write the net of the test; returns the digest of its file."""
+    net = create_benchmark_net(ConfigKey.parse(spec.game), spec.size, seed=1)
     return save_checkpoint(spec.net, net, CheckpointMetadata(1, datetime.now(UTC).isoformat(timespec="seconds")))
 
 
@@ -77,14 +70,14 @@ def benchmark_net(spec: NetBenchmarkSpec) -> NetBenchmarkResult:
     try:
         net = load_checkpoint(spec.net, key).net
         evaluator = make_evaluator(net, device)
-        positions = random_positions(net, evaluator.batch)
-        evaluator.evaluate(positions)
+        evaluator.evaluate(random_positions(net, evaluator.batch))
         return NetBenchmarkResult(
             computed_on=evaluator.computed_on,
             differences=output_error_against_cpu(key, net, device),
             precision=evaluator.precision,
-            positions_per_s={name: measure_inference_speed(evaluator, positions, name) for name in GPU_PRECISIONS},
+            positions_per_s=measure_inference_speeds(evaluator),
             samples_per_s=measure_training_speeds(spec, net, device),
+            search=measure_search(spec, evaluator),  # last, because a kernel that crashes ends all use of the GPU
         )
     except RuntimeError as error:
         return NetBenchmarkResult(trouble=explain_cuda_error(str(error)))
@@ -132,59 +125,46 @@ def output_error_against_cpu(key: ConfigKey, net: Net, device: torch.device) -> 
     return errors
 
 
-def measure_inference_speed(evaluator: NetEvaluator, positions: Positions, precision: str) -> float:
-    """The speed of the net on encoded positions, with the copies to the GPU and back.
-
-    Several threads call it, so that the GPU computes for one while another prepares its batch.
-    """
-    arrays = evaluator.encode(positions)
-    nets = [gpu_net.GpuNet(evaluator.net, evaluator.device, GPU_PRECISIONS[precision]) for _ in range(CALLERS)]
-    with ThreadPoolExecutor(CALLERS) as callers:
-        speeds = callers.map(lambda net: measure_throughput(lambda: net(arrays), len(positions), lambda: None), nets)
-        return round(sum(speeds), 1)
+def measure_inference_speeds(tuned: NetEvaluator) -> dict[str, float]:
+    """Measure the net alone in positions per second, by precision."""
+    speeds = {}
+    for precision, dtype in GPU_PRECISIONS.items():
+        evaluator = NetEvaluator(tuned.net, tuned.device, dtype, tuned.batch)
+        speeds[precision] = round(prepare_net_alone(evaluator).measure(MEASURE_S), 1)
+    return speeds
 
 
 def measure_training_speeds(spec: NetBenchmarkSpec, net: Net, device: torch.device) -> dict[str, float]:
     """Measure training in samples per second, by precision, on batches that are already on the GPU."""
-    key = ConfigKey.parse(spec.game)
     reader = ShardReader((spec.shards,))
-    stream = SampleStream(reader, build_replay_window(reader, key, datetime.now(UTC), None), spec.batch, 1, 0.0)
-    with open_batch_feed(stream, BatchTensorBuilder(key, device), Rank(), 0) as feed:
-        ready_batches = list(itertools.islice(feed, READY))
+    stream = SampleStream(reader, build_replay_window(reader, net.key, datetime.now(UTC), None), spec.batch, 1, 0.0)
+    feed = BatchFeed(stream, BatchTensorBuilder(net.key, device))
+    batches = list(itertools.islice(feed.batches(), PRELOADED_BATCHES))
 
     speeds = {}
     for precision in GPU_PRECISIONS:
-        settings = TrainerSettings(steps=1 << 30)
-        trainer = Trainer(net, settings, device, bf16=precision == "bf16", fp16=precision == "fp16")
-        batches = itertools.cycle(ready_batches)
-        speeds[precision] = measure_throughput(
-            lambda: trainer.step(*next(batches)),  # noqa: B023 - called within this iteration
-            spec.batch,
-            lambda: cuda_devices.synchronize(device),
-        )
+        trainer = create_trainer(net, device, precision)
+        measure_samples_per_s(trainer, 1, batches[:WARM_UP_STEPS], inf)
+        speeds[precision] = round(measure_samples_per_s(trainer, 1, itertools.cycle(batches), MEASURE_S), 1)
     return speeds
 
 
-def measure_throughput(once: Callable[[], object], amount: int, finish: Callable[[], None]) -> float:
-    """Return the items per second, where each call of `once` processes `amount` items.
-
-    `finish` waits for queued work. The first calls load kernels and are not timed.
-    """
-    for _ in range(WARMUP_CALLS):
-        once()
-    finish()
-
-    started = perf_counter()
-    calls = sum(1 for _ in repeat_until_deadline(started + MEASURE_S, once))
-    finish()
-    return round(calls * amount / (perf_counter() - started), 1)
-
-
-def repeat_until_deadline(end: float, once: Callable[[], object]) -> Iterator[object]:
-    """Call `once` until the time `end`, at least one time, and yield its results."""
-    yield once()
-    while perf_counter() < end:
-        yield once()
+def measure_search(spec: NetBenchmarkSpec, evaluator: NetEvaluator) -> SearchResult:
+    """Check the CUDA kernels, whatever earlier jobs have found. If they pass, measure selfplay as a job places it."""
+    cuda_devices.release_memory()  # the runner is sized by the free memory
+    settings = SelfplaySettings(search=selfplay_search_settings(spec.search_version, spec.sims, None))
+    options = SelfplayBenchOptions(spec.sims, spec.search_version, SELFPLAY_S, threads=spec.threads)
+    try:
+        check_cuda_kernels(evaluator.net.key, evaluator, settings)
+        result = measure_selfplay(evaluator, "auto", options)
+    except (CudaError, RuntimeError) as error:
+        return SearchResult(trouble=str(error).strip().partition("\n")[0])
+    return SearchResult(
+        search_on=result.search_on,
+        samples_per_s=result.samples_per_s,
+        positions_per_s=result.judged_per_s,
+        share=result.share_of_forward,
+    )
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
 """GpuBenchmark: runs selfplay and training on all GPUs of this machine alone and together, and measures them.
 
-The jobs are those of a node: the same job specs, launcher, environment and number of jobs on each GPU. They work in
-their own folder, with a net of random weights and with games that the heuristic plays at the beginning.
+The jobs are those of a node: the same job specs, launcher and environment, and one selfplay process on each GPU. They
+work in their own folder, with the net of `ringrift bench` and with games that the heuristic plays at the beginning.
 """
 
 import asyncio
@@ -15,7 +15,7 @@ from pathlib import Path
 
 import psutil
 
-from managers.deciders.learning.recipe import YOUNG
+from managers.deciders.learning.recipe import TRAINED
 from managers.jobs.gpu.allocator import WHOLE_GPU_PREFIX, cuda_device_id, cuda_visible_devices
 from managers.jobs.local.launcher import JOB_COMMAND, LocalLauncher
 from managers.jobs.node_context import JobNodeContext
@@ -65,7 +65,7 @@ class GpuBenchmarkPlan:
     game: str = "hex8_2p"
     size: str = "small"
     begin_s: float = 240.0  # limit for generating games and a net; a new machine compiles the rules first
-    total_s: float = 585.0  # overall limit; the bare net gets all spare time, because it may be compiled
+    total_s: float = 585.0  # overall limit; the bare net gets all spare time, because it may compile kernels
     start_s: float = 60.0  # limit for all jobs of a kind to start computing
     settle_s: float = 25.0  # time for selfplay to get most of its games under way
     measure_s: float = 15.0
@@ -100,7 +100,9 @@ class GpuBenchmark:
         self._settings = settings
         self._plan = plan
         self._folder = NodeFolder(folder)
-        self._host = JobNodeContext("doctor", 1, LiveSettings(settings), self._folder)
+        one_process = settings.jobs.model_copy(update={"gpu_slots_per_device": "auto"})
+        job_settings = LiveSettings(settings.model_copy(update={"jobs": one_process}))
+        self._host = JobNodeContext("doctor", 1, job_settings, self._folder)
         self._probe = probe
         self._announce = announce
         self._cores = settings.node.cores or usable_cores()
@@ -179,8 +181,10 @@ class GpuBenchmark:
             raise BenchmarkError(f"cannot set up the test: {error}") from None
 
         net_s = max(plan.start_s, end - time.monotonic() - plan.jobs_time_limit_s)
-        self._announce(f"2 of 5: measuring the net alone, at most {net_s:.0f} s")
-        net_results = await asyncio.gather(*(self._benchmark_net_alone(nets, gpu, sha256, net_s) for gpu in gpus))
+        self._announce(f"2 of 5: measuring the net alone and the search, at most {net_s:.0f} s")
+        threads = max(1, self._cores // len(gpus))
+        launches = [self._build_bare_net_launch(f"net-{gpu.index}", gpu, threads) for gpu in gpus]
+        net_results = await asyncio.gather(*(self._benchmark_net_alone(nets, launch, net_s) for launch in launches))
 
         usable_gpus = [gpu for gpu, net in zip(gpus, net_results, strict=True) if not net.trouble]
         job_results = await self._run_jobs(jobs, usable_gpus, sha256) if usable_gpus else {}
@@ -217,41 +221,43 @@ class GpuBenchmark:
         games_process = await jobs.start(
             await self._host.prepare_launch_request(build_benchmark_job("games", selfplay_task), 1)
         )
-        net_process = await nets.start(self._build_bare_net_launch("make", only_make=True))
+        net_process = await nets.start(self._build_bare_net_launch("make"))
         net_report = await self._wait_for_final_report(net_process, self._plan.begin_s)
         sha256 = str(net_report["sha256"])
         # Selfplay switches between the two copies when memory growth is measured.
-        await asyncio.to_thread(shutil.copy, self._random_net_path, self._folder.net(sha256))
+        await asyncio.to_thread(shutil.copy, self._made_net_path, self._folder.net(sha256))
         games_report = await self._wait_for_final_report(games_process, self._plan.begin_s)
         self._decisions_per_game = float(str(games_report["decisions"])) / GAMES
         return sha256
 
     @property
-    def _random_net_path(self) -> Path:
+    def _made_net_path(self) -> Path:
         return self._folder.models / "versions" / "made.pth"
 
-    def _build_bare_net_launch(
-        self, name: str, gpu: Gpu | None = None, sha256: str = "", *, only_make: bool = False
-    ) -> LaunchRequest:
+    def _build_bare_net_launch(self, name: str, gpu: Gpu | None = None, threads: int = 1) -> LaunchRequest:
+        """Build the request that measures a GPU or, without one, makes the net."""
         plan = self._plan
+        selfplay = self._selfplay_task("0" * 64)
         spec = NetBenchmarkSpec(
             game=plan.game,
             size=plan.size,
-            net=self._random_net_path if only_make else self._folder.net(sha256),
+            net=self._made_net_path,
             shards=self._folder.shards(plan.game),
             batch=self._batch_size,
-            only_make=only_make,
+            sims=selfplay.sims,
+            search_version=selfplay.search_version,
+            threads=threads,
+            only_make=gpu is None,
         )
         content = spec.model_dump_json().encode()
         folder = self._folder.job(name)
         return LaunchRequest(name, 1, "net", content, folder, gpu=None if gpu is None else cuda_device_id(gpu))
 
     async def _benchmark_net_alone(
-        self, nets: LocalLauncher, gpu: Gpu, sha256: str, limit_s: float
+        self, nets: LocalLauncher, launch: LaunchRequest, limit_s: float
     ) -> NetBenchmarkResult:
         try:
-            child = await nets.start(self._build_bare_net_launch(f"net-{gpu.index}", gpu, sha256))
-            report = await self._wait_for_final_report(child, limit_s)
+            report = await self._wait_for_final_report(await nets.start(launch), limit_s)
         except BenchmarkTimeoutError as error:
             return NetBenchmarkResult(
                 trouble=f"the test of the net {error}; try again when the GPU is idle, and check dmesg"
@@ -286,16 +292,18 @@ class GpuBenchmark:
         return self._settings.training.threads or 1
 
     def _selfplay_task(self, sha256: str) -> SelfplayTask:
+        """Selfplay as the loop plays it with a trained net, unless the settings say otherwise."""
         selfplay = self._settings.selfplay
+        is_version_set = "search_version" in selfplay.model_fields_set
         return SelfplayTask(
             game=self._plan.game,
             model=sha256,
-            sims=YOUNG.sims if selfplay.sims == "auto" else selfplay.sims,
+            sims=TRAINED.sims if selfplay.sims == "auto" else selfplay.sims,
             cheap_sims=selfplay.cheap_sims,
-            full_share=selfplay.full_share,
+            full_share=selfplay.full_share or 1.0,
             opening_max=selfplay.opening_max,
             drawn_decisions=selfplay.drawn_decisions,
-            search_version=selfplay.search_version,
+            search_version=selfplay.search_version if is_version_set else TRAINED.search_version,
         )
 
     def _training_task(self, sha256: str) -> TrainingTask:
@@ -328,14 +336,13 @@ class GpuBenchmark:
         As on a node, training starts while selfplay fills the GPUs.
         """
         plan = self._plan
-        nets = (self._folder.net(sha256), self._random_net_path)
+        nets = (self._folder.net(sha256), self._made_net_path)
         meter = WorkloadMeter(jobs, self._load, self._batch_size, self._decisions_per_game, plan.start_s, plan.limit_s)
 
         self._announce("3 of 5: measuring selfplay")
-        await jobs.start_selfplay(self._selfplay_task(sha256), self._cores)
+        await jobs.start_selfplay(self._selfplay_task(sha256))
         await jobs.wait_until_jobs_satisfy("selfplay", lambda job: job.is_computing, time.monotonic() + plan.start_s)
         await asyncio.sleep(plan.settle_s)
-        await jobs.stop_idle_selfplay()
         selfplay = await meter.measure_job_throughput("selfplay", plan.measure_s)
 
         self._announce("4 of 5: measuring selfplay and training together, with changes of net")

@@ -24,7 +24,7 @@ TRAINING_SHARE_MIN = 0.8  # share of its speed that training must keep beside se
 BUSY_MIN = 0.9  # minimum utilization of a GPU that selfplay and training share
 SELFPLAY_SHARE_MAX = 0.2  # selfplay that keeps more than this share of its speed is not yielding to training
 MB = 1_000_000
-GROWTH_BYTES_MAX = 5 * MB  # per net and process; a process plays with up to 40 nets
+GROWTH_BYTES_MAX = 5 * MB  # per net; a process plays with up to 40 nets
 REPORT_BUG = "rerun the test with --json, and include the output in a bug report"
 GB = 1e9
 
@@ -34,6 +34,11 @@ def assess_gpu_benchmark(report: GpuBenchmarkReport) -> tuple[Condition, ...]:
     if report.trouble or not report.gpus:
         return (fail("gpu", report.trouble or "this machine has no NVIDIA GPU; see nvidia-smi"),)
     lines = [line for gpu in report.gpus for line in assess_gpu_measurement(gpu, report)]
+    if report.slots is not None and has_usable_gpu(report):
+        text = (
+            f"jobs.gpu_slots_per_device is {report.slots}, but the test ran one selfplay process per GPU, as auto does"
+        )
+        lines.append(warn("slots", text, "set it to auto, so that this process gets all cores and free GPU memory"))
     if report.all_reduce is not None and has_usable_gpu(report):
         lines.append(assess_all_reduce(report.all_reduce))
     return tuple(lines)
@@ -63,6 +68,7 @@ def assess_gpu_measurement(gpu: GpuMeasurement, report: GpuBenchmarkReport) -> I
     if gpu.net.trouble:
         return
     yield from warn_if_fp32_is_slower(f"{name} precision", gpu, report)
+    yield assess_search(f"{name} search", gpu, report)
     busy = estimate_utilization(gpu.selfplay, gpu.net.best_positions_per_s)
     yield assess_selfplay_gpu_use(f"{name} selfplay", gpu, busy)
     if busy < SELFPLAY_BUSY and not gpu.selfplay.trouble:
@@ -102,14 +108,29 @@ def assess_gpu_matches_cpu(name: str, gpu: GpuMeasurement) -> Condition:
     return ok(name, f"{gpu.name}: same results as the CPU (largest difference: {differences})")
 
 
+def assess_search(name: str, gpu: GpuMeasurement, report: GpuBenchmarkReport) -> Condition:
+    """Say where the search runs and how fast, or warn that the CUDA kernels have failed."""
+    search = gpu.net.search
+    if search.trouble:
+        text = f"the CUDA kernels failed their check, so selfplay searches on the cores: {search.trouble}"
+        return warn(
+            name, text, f"upgrade the NVIDIA driver and reinstall RingRift; if that does not help, {REPORT_BUG}"
+        )
+    if gpu.selfplay.fallback:
+        advice = f"they have now passed their check: delete the folder {report.choices}, and rerun the test"
+        return warn(name, gpu.selfplay.fallback, advice)
+    place = "in CUDA kernels" if search.search_on == "cuda" else "on the cores"
+    speed = f"{search.samples_per_s:,.0f} samples/s, {search.positions_per_s:,.0f} positions/s"
+    return ok(name, f"runs {place}: {speed} ({search.share:.0%} of the net alone)")
+
+
 def assess_selfplay_gpu_use(name: str, gpu: GpuMeasurement, busy: float) -> Condition:
     """Whether selfplay keeps the GPU busy."""
     throughput = gpu.selfplay
     if throughput.trouble:
         return fail(name, throughput.trouble, "selfplay could not be measured; fix this error and rerun the test")
     text = (
-        f"{format_utilization(throughput, busy)} with {format_job_count(throughput.jobs)}: "
-        f"{throughput.per_s:,.0f} positions/s, "
+        f"{format_utilization(throughput, busy)}: {throughput.per_s:,.0f} positions/s, "
         f"{throughput.games_per_h or 0:,.0f} games/h (the net alone: {gpu.net.best_positions_per_s:,.0f} positions/s)"
     )
     if busy < SELFPLAY_BUSY:
@@ -122,43 +143,24 @@ def explain_gpu_underuse(name: str, gpu: GpuMeasurement, busy: float, report: Gp
     throughput = gpu.selfplay
     usable_gpus = sum(not device.net.trouble for device in report.gpus)
     cores_per_gpu = max(1, report.cores // usable_gpus)
-    jobs_wanted = cores_per_gpu if report.slots is None else min(report.slots, cores_per_gpu)
-    jobs = format_job_count(throughput.jobs)
+    is_on_cuda = throughput.search_on == "cuda"
+    cores_wanted = 1 if is_on_cuda else cores_per_gpu
+    larger_net = "a larger net: `ringrift net new` can grow your current one"
 
-    if throughput.jobs < jobs_wanted and throughput.limit != "load":
-        return explain_few_selfplay_jobs(name, gpu, jobs_wanted)
-    if jobs_wanted < cores_per_gpu:
-        limit = f"only {jobs} may use the GPU (jobs.gpu_slots_per_device is {report.slots})"
-        text = f"{limit}, but {cores_per_gpu} cores are free"
-        return fail(name, text, "set jobs.gpu_slots_per_device to auto")
-    if throughput.cores_busy < CORES_BUSY * throughput.jobs and throughput.machine_busy_share >= MACHINE_BUSY:
-        text = (
-            f"other programs are using the cores: {jobs} had only {throughput.cores_busy:.1f} of {report.cores} cores"
-        )
-        return fail(name, text, "stop the other programs and repeat the test")
-    if throughput.cores_busy < CORES_BUSY * throughput.jobs:
-        text = f"cause unclear: {jobs} used only {throughput.cores_busy:.1f} cores while the GPU was {busy:.0%} busy"
-        return fail(name, text, REPORT_BUG)
-    if throughput.jobs < jobs_wanted:
-        text = f"only {jobs} of {jobs_wanted} had started; a node keeps adding jobs until the GPU is full"
-        return fail(name, text, "run `ringrift doctor` beside a running node to see the GPU's load")
+    if throughput.cores_busy < CORES_BUSY * cores_wanted:
+        cores = f"{throughput.cores_busy:.1f} of {report.cores} cores"
+        if throughput.machine_busy_share >= MACHINE_BUSY:
+            text = f"other programs are using the cores: selfplay had only {cores}"
+            return fail(name, text, "stop the other programs and repeat the test")
+        return fail(name, f"cause unclear: selfplay used only {cores} while the GPU was {busy:.0%} busy", REPORT_BUG)
+    if is_on_cuda:
+        text = f"the core that queues the GPU's work is too slow for a {report.size} net"
+        return fail(name, text, f"use {larger_net}")
 
-    # Every allowed job runs and uses its core. Extrapolate linearly to the load that would pass.
-    cores_needed = ceil(throughput.jobs * SELFPLAY_BUSY / max(busy, 0.01))
+    # The search uses all its cores. Extrapolate linearly to the load that would pass.
+    cores_needed = ceil(cores_per_gpu * SELFPLAY_BUSY / max(busy, 0.01))
     text = f"{cores_per_gpu} cores are not enough for this GPU: a {report.size} net needs about {cores_needed}"
-    return fail(name, text, "use more cores per GPU, or a larger net: `ringrift net new` can grow your current one")
-
-
-def explain_few_selfplay_jobs(name: str, gpu: GpuMeasurement, wanted: int) -> Condition:
-    """Explain why fewer selfplay jobs ran than the cores and the settings allow."""
-    capacity_text = f"is enough for {format_job_count(gpu.selfplay.jobs)}, not for {wanted}"
-    if gpu.selfplay.limit == "exclusive":
-        text = "the GPU's compute mode allows only one process"
-        return fail(name, text, f"run `sudo nvidia-smi -i {gpu.index} -c DEFAULT`")
-    if gpu.selfplay.limit == "host_memory":
-        return fail(name, f"this machine's memory {capacity_text}", "add memory, or raise the container's limit")
-    free = "unknown" if gpu.memory_free_bytes is None else f"{gpu.memory_free_bytes / GB:.1f} GB"
-    return fail(name, f"free GPU memory ({free}) {capacity_text}", "stop other programs that use GPU memory")
+    return fail(name, text, f"use more cores per GPU, or {larger_net}")
 
 
 def assess_training_gpu_use(name: str, gpu: GpuMeasurement, report: GpuBenchmarkReport) -> Condition:
@@ -172,6 +174,9 @@ def assess_training_gpu_use(name: str, gpu: GpuMeasurement, report: GpuBenchmark
         f"{format_utilization(throughput, busy)}: {throughput.per_s:,.0f} samples/s "
         f"(the net alone: {bare_per_s:,.0f} samples/s)"
     )
+    if throughput.fallback:
+        report_as = fail if busy < TRAINING_BUSY else warn
+        return report_as(name, f"{text}; {throughput.fallback}", REPORT_BUG)
     if busy < TRAINING_BUSY:
         advice = f"raise training.batch_size (it is {report.batch})"
         if throughput.cores_busy >= CORES_BUSY * report.threads:  # it waits for samples, which its cores prepare
@@ -208,7 +213,7 @@ def assess_gpu_sharing(name: str, gpu: GpuMeasurement) -> Iterator[Condition]:
 def _assess_shared_gpu_speed(name: str, gpu: GpuMeasurement, sharing: GpuSharingResult) -> Condition:
     share = sharing.training_share
     busy = sharing.training.busy_share
-    if sharing.selfplay.trouble:
+    if sharing.selfplay.jobs and sharing.selfplay.trouble:
         return fail(name, f"selfplay failed after a new net or beside training: {sharing.selfplay.trouble}", REPORT_BUG)
     if share is None:
         return warn(name, "training made too few steps to be measured", "rerun the test with a smaller --size")
@@ -222,7 +227,7 @@ def _assess_shared_gpu_speed(name: str, gpu: GpuMeasurement, sharing: GpuSharing
     if sharing.selfplay.jobs and share < TRAINING_SHARE_MIN:
         advice = "selfplay has paused, so look for other programs that use the GPU or the cores"
         if sharing.selfplay.per_s > SELFPLAY_SHARE_MAX * gpu.selfplay.per_s:
-            advice = f"selfplay does not yield; lower jobs.gpu_slots_per_device, or {REPORT_BUG}"
+            advice = f"selfplay does not yield; {REPORT_BUG}"
         return warn(name, text, f"at least {TRAINING_SHARE_MIN:.0%} of its speed is expected: {advice}")
     if busy is not None and busy < BUSY_MIN:
         advice = "raise training.batch_size or the net's size"
@@ -237,8 +242,8 @@ def _assess_memory_growth(name: str, gpu: GpuMeasurement, sharing: GpuSharingRes
     if growth is None:
         return warn(name, "not measured: selfplay was too slow to switch nets", "rerun the test with a smaller --size")
     text = f"GPU memory grows by {growth / MB:,.0f} MB per net ({sharing.net_changes} changes of net)"
-    if growth > GROWTH_BYTES_MAX * gpu.selfplay.jobs:
-        advice = f"this can crowd out training; lower jobs.gpu_slots_per_device to slow it down, then {REPORT_BUG}"
+    if growth > GROWTH_BYTES_MAX:
+        advice = f"this can crowd out training; {REPORT_BUG}"
         return warn(name, text, advice)
     return ok(name, text)
 
@@ -269,9 +274,4 @@ def report_foreign_gpu_use(name: str, gpu: GpuMeasurement) -> Iterator[Condition
 
 def format_utilization(work: JobThroughput, busy: float) -> str:
     """How busy the GPU was, and how that is known."""
-    return f"{busy:.0%} busy" if work.busy_share is not None else f"about {busy:.0%} busy, judging by its speed,"
-
-
-def format_job_count(count: int) -> str:
-    """A number of jobs in words."""
-    return f"{count} job{'' if count == 1 else 's'}"
+    return f"{busy:.0%} busy" if work.busy_share is not None else f"about {busy:.0%} busy, judging by its speed"

@@ -6,11 +6,8 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from managers.deciders.scheduling.job_resources import jobs_per_gpu_max
 from managers.jobs.gpu.allocator import POLL_S, GpuAllocator, cuda_device_id
-from managers.jobs.gpu.memory_ledger import PROCESS_BYTES, TRAINING_BYTES_MIN
 from managers.jobs.gpu.selfplay_pool import SelfplayGpuPool
-from managers.jobs.memory_budget import selfplay_processes_max
 from managers.jobs.net_updater import LINK_FILE, repoint_symlink
 from managers.jobs.node_context import JobNodeContext
 from managers.machine.gpu_probe import Gpu
@@ -18,7 +15,6 @@ from managers.state.ports import JobProcess, Launcher
 from managers.state.records.jobs import Job
 from managers.state.records.tasks import SelfplayTask, Task, TrainingTask
 from p2p.doctor.gpu.monitors import JobMonitor
-from p2p.doctor.gpu.results import JobLimit
 from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.system.resources import usable_memory
 
@@ -31,16 +27,15 @@ class BenchmarkJobRunner:
         self.gpus = gpus
         self._host = host
         self._launcher = launcher
-        self._host_bytes = usable_memory().total_bytes
-        self._grants = GpuAllocator.of(host.live_settings, gpus, lambda: self._host_bytes)
+        host_bytes = usable_memory().total_bytes
+        self._grants = GpuAllocator.of(host.live_settings, gpus, lambda: host_bytes)
         self._pool = SelfplayGpuPool(self._grants, launcher, lambda: 0.0)
         self._monitors: list[JobMonitor] = []
         self._readers: list[asyncio.Task[None]] = []
 
-    async def start_selfplay(self, task: SelfplayTask, cores: int) -> None:
-        """Submit a selfplay job for each core that has a GPU slot. The pool decides how many of them run."""
-        gpu_count = len(self.gpus())
-        for number in range(min(cores, gpu_count * jobs_per_gpu_max(cores, gpu_count, self._host.settings))):
+    async def start_selfplay(self, task: SelfplayTask) -> None:
+        """Submit a selfplay job for each GPU. The pool gives each its GPU's share of the cores and the memory."""
+        for number in range(len(self.gpus())):
             job = build_benchmark_job(f"selfplay-{number}", task)
             launch = await self._host.prepare_launch_request(job, 1, cuda_device_id(self.gpus()[0]))
             # compiling would stall the job and change its memory in the middle of a measurement
@@ -63,6 +58,10 @@ class BenchmarkJobRunner:
         """The jobs of a kind that have a GPU, or had one when they failed."""
         return [monitor for monitor in self._monitors if monitor.kind == kind and monitor.gpu_uuid]
 
+    def running_selfplay(self) -> list[JobMonitor]:
+        """The selfplay jobs that have a GPU and have not ended."""
+        return [monitor for monitor in self.jobs_on_gpu("selfplay") if monitor.ending is None]
+
     async def wait_until_jobs_satisfy(
         self, kind: str, condition: Callable[[JobMonitor], bool], deadline: float
     ) -> bool:
@@ -72,28 +71,6 @@ class BenchmarkJobRunner:
                 return False
             await asyncio.sleep(POLL_S)
         return True
-
-    async def stop_idle_selfplay(self) -> None:
-        """End selfplay that is on standby or has not begun to compute, so that the number of processes stays fixed.
-
-        On a GPU where nothing computes yet, the jobs stay: that is a fault to report.
-        """
-        computing_gpus = {job.gpu_uuid for job in self.jobs_on_gpu("selfplay") if job.is_computing}
-
-        def is_idle(job: JobMonitor) -> bool:
-            is_starting = not job.is_computing and job.ending is None
-            return not job.gpu_uuid or (is_starting and job.gpu_uuid in computing_gpus)
-
-        await self._stop(job for job in self._monitors if job.kind == "selfplay" and is_idle(job))
-
-    def selfplay_job_limit_cause(self, gpu: Gpu) -> JobLimit:
-        """What keeps the pool from starting another process on a GPU, apart from the cores and the settings."""
-        if gpu.exclusive:
-            return "exclusive"
-        if gpu.memory_free_bytes is not None and gpu.memory_free_bytes < PROCESS_BYTES + TRAINING_BYTES_MIN:
-            return "gpu_memory"
-        is_host_full = len(self.jobs_on_gpu("selfplay")) >= selfplay_processes_max(self._host_bytes, len(self.gpus()))
-        return "host_memory" if is_host_full else "load"
 
     async def switch_selfplay_nets(self, nets: Sequence[Path], deadline: float) -> bool:
         """Give each selfplay job the next of `nets`; False if one has not reported progress with it in time."""

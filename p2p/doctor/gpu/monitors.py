@@ -10,6 +10,7 @@ from managers.jobs.gpu.allocator import GpuAllocator
 from managers.machine.gpu_probe import Gpu, GpuSnapshot
 from managers.state.ports import JobExit, JobMessage, JobProcess
 from p2p.doctor.gpu.results import ThermalStats
+from ringrift_core.fallback_reports import ComputeFallback
 
 COUNTS: Mapping[str, tuple[str, ...]] = {"selfplay": ("judged", "decisions"), "training": ("step",)}
 SAMPLE_S = 0.25  # sampling interval; a driver averages over at least 0.17 s
@@ -23,6 +24,8 @@ class JobMonitor:
     child: JobProcess
     grants: GpuAllocator | None = None  # the allocator that checks the job's device reports
     device: str = ""  # the device on which the job's net has run
+    search_on: str = ""
+    fallback: str = ""  # its warning that it does without CUDA kernels or graphs
     ending: JobExit | None = None
     reports: list[tuple[float, JobMessage]] = field(default_factory=list)  # monotonic seconds and progress
     last: JobMessage = field(default_factory=dict)
@@ -43,10 +46,13 @@ class JobMonitor:
                     self._last_uuid = ""
                 case {"event": "device", "device": device}:
                     self.device = str(device)
+                case {"fallback": ComputeFallback.KERNELS, "warning": warning}:
+                    self.fallback = str(warning)
                 case {"event": "net"}:
                     self._nets_loaded += 1
                 case {"event": "progress"}:
                     self.reports.append((time.monotonic(), report))
+                    self.search_on = str(report.get("search_on", ""))
                     self.net_changes = self._nets_loaded
         self.ending = await self.child.wait()
 

@@ -7,7 +7,7 @@ from pydantic import Field
 
 from p2p.doctor.facts import FactModel
 
-JobLimit = Literal["exclusive", "gpu_memory", "host_memory", "load"]
+JobLimit = Literal["gpu_memory", "load"]
 
 
 class NetBenchmarkSpec(FactModel):
@@ -18,7 +18,20 @@ class NetBenchmarkSpec(FactModel):
     net: Path  # the checkpoint
     shards: Path  # games to learn from
     batch: int = 256  # samples in a step
+    sims: int = 16
+    search_version: int = 1
+    threads: int = 1  # for a search on the cores
     only_make: bool = False  # write the net, and measure nothing
+
+
+class SearchResult(FactModel):
+    """Selfplay as `ringrift bench selfplay` measures it."""
+
+    trouble: str = ""  # why the CUDA kernels have failed; nothing is measured then
+    search_on: str = ""  # cuda or cores
+    samples_per_s: float = 0.0
+    positions_per_s: float = 0.0
+    share: float = 0.0  # of the speed of the net alone
 
 
 class NetBenchmarkResult(FactModel):
@@ -30,6 +43,7 @@ class NetBenchmarkResult(FactModel):
     precision: str = ""  # the precision in which jobs evaluate positions
     positions_per_s: dict[str, float] = Field(default_factory=dict)
     samples_per_s: dict[str, float] = Field(default_factory=dict)  # training speed
+    search: SearchResult = SearchResult()
 
     @property
     def best_positions_per_s(self) -> float:
@@ -65,7 +79,9 @@ class JobThroughput(FactModel):
     busy_share: float | None = None  # GPU utilization from 0 to 1; None if the driver does not report it
     cores_busy: float = 0.0  # cores that the jobs used on average
     machine_busy_share: float = 0.0  # utilization of all cores, by any program
-    limit: JobLimit | None = None  # what limits the number of selfplay jobs, apart from cores and settings
+    limit: JobLimit | None = None  # selfplay only; gpu_memory if its job could not start, else load
+    search_on: str = ""  # selfplay only: cuda or cores
+    fallback: str = ""  # the job's warning, if it does without CUDA kernels or graphs
     trouble: str = ""  # why nothing was measured, or where the net computed instead
 
 
@@ -118,9 +134,9 @@ class GpuBenchmarkReport(FactModel):
     game: str = ""
     size: str = ""  # net size
     cores: int = 1  # cores available to jobs
-    slots: int | None = None  # jobs that may share a GPU, by the settings; None: one per core
+    slots: int | None = None  # the value of `jobs.gpu_slots_per_device`; None: auto, which the test always uses
     batch: int = 256  # samples in a training step
-    threads: int = 1  # processes of a training run, which prepare its samples
+    threads: int = 1  # threads of a training run, which replay its samples
     precision: str = "auto"  # the value of `training.precision`
     choices: str = ""  # folder in which autotuning stores the fastest settings for each net
     gpus: tuple[GpuMeasurement, ...] = ()

@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from itertools import accumulate, pairwise
 from pathlib import Path
@@ -15,7 +15,7 @@ from p2p.doctor.gpu.monitors import GpuLoadMonitor, JobMonitor
 from p2p.doctor.gpu.results import JobThroughput
 from ringrift_core.system.resources import CpuUtilizationMeter
 
-NO_GPU_MEMORY = "no run could start: the GPU has too little free memory"
+NO_GPU_MEMORY = "no job could start: the GPU has too little free memory"
 
 
 @dataclass(slots=True)
@@ -44,19 +44,24 @@ class WorkloadMeter:
         is_selfplay = kind == "selfplay"
         throughputs = {}
         for gpu in self.jobs.gpus():
-            monitors = [job for job in cpu_before_s if job.gpu_uuid == gpu.uuid]
-            rates = [job.progress_rates(since, until) for job in monitors]
-            used_s = sum(job.child.usage().cpu_s - cpu_before_s[job] for job in monitors)
-            decisions_per_s = sum(rate.get("decisions", 0.0) for rate in rates)
+            job = next((job for job in cpu_before_s if job.gpu_uuid == gpu.uuid), None)
+            if job is None:
+                throughputs[gpu.uuid] = JobThroughput(
+                    limit="gpu_memory" if is_selfplay else None, trouble=NO_GPU_MEMORY
+                )
+                continue
+            rates = job.progress_rates(since, until)
             throughputs[gpu.uuid] = JobThroughput(
-                jobs=len(monitors),
-                per_s=round(sum(rate["judged"] if is_selfplay else self.batch * rate["step"] for rate in rates), 1),
-                games_per_h=round(3600 * decisions_per_s / self.decisions_per_game) if is_selfplay else None,
+                jobs=1,
+                per_s=round(rates["judged"] if is_selfplay else self.batch * rates["step"], 1),
+                games_per_h=round(3600 * rates["decisions"] / self.decisions_per_game) if is_selfplay else None,
                 busy_share=self.load.utilization(gpu.uuid, since, until),
-                cores_busy=round(used_s / (until - since), 2),
+                cores_busy=round((job.child.usage().cpu_s - cpu_before_s[job]) / (until - since), 2),
                 machine_busy_share=machine_busy,
-                limit=self.jobs.selfplay_job_limit_cause(gpu) if is_selfplay else None,
-                trouble=describe_job_failure(gpu, monitors, self.start_s) if monitors or is_selfplay else NO_GPU_MEMORY,
+                limit="load" if is_selfplay else None,
+                search_on=job.search_on,
+                fallback=job.fallback,
+                trouble=describe_job_failure(gpu, job, self.start_s),
             )
         return throughputs
 
@@ -71,13 +76,9 @@ class WorkloadMeter:
         counted_changes = 0
         skipped_changes = 0
         free_bytes = {gpu.uuid: [gpu.memory_free_bytes] for gpu in jobs.gpus()}
-        while (
-            counted_changes < changes
-            and jobs.jobs_on_gpu("selfplay")
-            and await jobs.switch_selfplay_nets(nets, deadline)
-        ):
+        while counted_changes < changes and jobs.running_selfplay() and await jobs.switch_selfplay_nets(nets, deadline):
             counted_changes += 1
-            if any(monitor.has_batch_grown(since) for monitor in jobs.jobs_on_gpu("selfplay")):
+            if any(monitor.has_batch_grown(since) for monitor in jobs.running_selfplay()):
                 since = time.monotonic()
                 skipped_changes += counted_changes
                 counted_changes = 0
@@ -99,13 +100,12 @@ def memory_growth_per_net_swap(free_bytes: Sequence[int | None], skipped: int = 
     return median_low(drops) if len(drops) >= 2 else None
 
 
-def describe_job_failure(gpu: Gpu, monitors: Iterable[JobMonitor], start_s: float) -> str:
-    """Why jobs did not compute on the GPU that they were granted; "" if all did."""
-    for monitor in monitors:
-        if monitor.ending is not None:
-            return f"a job ended: {monitor.ending.error or monitor.ending.cause.value}"
-        if not monitor.is_computing:
-            return f"a job did not start computing within {start_s:.0f} s"
-        if problem := describe_device_mismatch(cuda_device_id(gpu), monitor.device):
-            return f"a job ran on the wrong device: {problem}"
+def describe_job_failure(gpu: Gpu, monitor: JobMonitor, start_s: float) -> str:
+    """Why a job did not compute on the GPU that it was granted; "" if it did."""
+    if monitor.ending is not None:
+        return f"a job ended: {monitor.ending.error or monitor.ending.cause.value}"
+    if not monitor.is_computing:
+        return f"a job did not start computing within {start_s:.0f} s"
+    if problem := describe_device_mismatch(cuda_device_id(gpu), monitor.device):
+        return f"a job ran on the wrong device: {problem}"
     return ""

@@ -1,12 +1,10 @@
 """Decides where the searches for nets on a GPU run: in CUDA kernels, or on the cores. It takes the faster way."""
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from itertools import count
 from math import prod
-from time import perf_counter
 
 import numpy as np
 import numpy.typing as npt
@@ -22,19 +20,18 @@ from ringrift_core.nn.backends import cuda_devices
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.search.evaluator import Evaluator
 from ringrift_core.selfplay.concurrency import GAME_S, positions_per_game, spread_over_stages
-from ringrift_core.selfplay.game_loop import Selfplay
 from ringrift_core.selfplay.slots.cuda_check import check_cuda_kernels
 from ringrift_core.selfplay.slots.cuda_runner import CudaRunner
 from ringrift_core.selfplay.slots.games import SlotGames
 from ringrift_core.selfplay.slots.memory import Array, MainMemory
 from ringrift_core.selfplay.slots.runner import SlotRunner, ThreadRunner
 from ringrift_core.selfplay.slots.settings import SelfplaySettings
+from ringrift_core.selfplay.slots.timing import SelfplayTimer
 
 CELLS_PER_MULTIPROCESSOR = 1 << 14  # cells of the games that keep one multiprocessor of a GPU busy
 SLOTS_PER_THREAD = 512
 SLOT_MEMORY_SHARE = 0.6  # of a job's GPU memory; the rest is for batches, and for records that grow
 SLOW_SLOT_SHARE = 1 / 8  # with fewer of its slots, a GPU would finish no game sooner
-WARM_UP_TICKS = 12
 MEASURE_S = 1.5
 FAILED = TunedSettings("fp32", 1, 0.0)  # stays in the cache if the kernels fail, even if that ends the process
 
@@ -146,27 +143,13 @@ def _time_both_ways(
     check_cuda_kernels(key, learner, settings)
     settings = spread_over_stages(key, replace(settings, opponent_shares=()))
     slots = count_cuda_slots(key, settings, learner.device, resources)
-    on_gpu = _time_runner(key, learner, settings, lambda: CudaRunner(key, settings, slots, learner.device))
-    on_cores = _time_runner(key, learner, settings, lambda: create_thread_runner(key, learner, settings, resources))
+    on_gpu = _time_runner(learner, settings, CudaRunner(key, settings, slots, learner.device))
+    on_cores = _time_runner(learner, settings, create_thread_runner(key, learner, settings, resources))
     logger.info("selfplay evaluates %.0f positions/s with the CUDA kernels, and %.0f with the cores", on_gpu, on_cores)
     return TunedSettings(learner.precision, slots, max(on_gpu, on_cores), resources.threads, compiled=on_gpu > on_cores)
 
 
-def _time_runner(
-    key: ConfigKey, learner: NetEvaluator, settings: SelfplaySettings, create_runner: Callable[[], SlotRunner]
-) -> float:
-    runner = create_runner()
-    selfplay = Selfplay(key, [learner], settings, slots=len(runner.status), seed=0, runner=runner)
-    ticks = selfplay.play_records(count())
-    next(ticks)
-    runner.wait()  # for the long openings
-    for _ in range(WARM_UP_TICKS):
-        next(ticks)
-
-    before = selfplay.search.counters.evaluated
-    started = perf_counter()
-    while perf_counter() - started < MEASURE_S:
-        next(ticks)
-    rate = (selfplay.search.counters.evaluated - before) / (perf_counter() - started)
+def _time_runner(learner: NetEvaluator, settings: SelfplaySettings, runner: SlotRunner) -> float:
+    rates = SelfplayTimer(learner, settings, runner).measure(MEASURE_S)
     runner.wait()
-    return rate
+    return rates.evaluations_per_s

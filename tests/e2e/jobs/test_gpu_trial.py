@@ -26,6 +26,7 @@ from tests.support.system.waiting import DEADLINE_S
 
 UUID = "GPU-aaaaaaaa-0000-0000-0000-000000000000"
 PROGRAM = (sys.executable, "-m", "tests.e2e.programs.gpu_trial_job")
+SHORT_SEARCH = ("--set", "selfplay.sims=16", "--set", "selfplay.search_version=1")
 SHORT = partial(
     GpuBenchmarkPlan,
     start_s=DEADLINE_S,
@@ -57,7 +58,7 @@ class Machine:
     def examine(self, planted: str = "", *options: str) -> tuple[int, dict[str, Any]]:
         """The exit code and the JSON of the command."""
         self._set("RINGRIFT_PLANTED", planted)
-        done = CliRunner().invoke(app, ["doctor", "--gpu", "--json", "--set", "node.cores=4", *options])
+        done = CliRunner().invoke(app, ["doctor", "--gpu", "--json", "--set", "node.cores=4", *SHORT_SEARCH, *options])
         return done.exit_code, json.loads(done.stdout.splitlines()[-1])
 
 
@@ -71,14 +72,17 @@ def failed(found: dict[str, Any]) -> dict[str, str]:
     return {it["check"]: it["text"] for it in found["findings"] if it["level"] == "fail"}
 
 
-def test_a_healthy_gpu_is_measured_with_a_job_on_every_core(machine: Machine):
+def test_a_healthy_gpu_is_measured_with_one_selfplay_job(machine: Machine):
     code, found = machine.examine()
     (gpu,) = found["measured"]["gpus"]
-    assert (gpu["selfplay"]["jobs"], gpu["selfplay"]["trouble"], gpu["training"]["trouble"]) == (4, "", "")
+    assert (gpu["selfplay"]["jobs"], gpu["selfplay"]["trouble"], gpu["training"]["trouble"]) == (1, "", "")
     assert gpu["sharing"]["training_share"] > 0
     assert gpu["net"]["computed_on"] == UUID
     assert gpu["net"]["precision"] == "bf16"
-    assert (gpu["sharing"]["selfplay"]["jobs"], gpu["sharing"]["net_changes"]) == (4, 6)
+    assert (gpu["net"]["search"]["trouble"], gpu["net"]["search"]["search_on"]) == ("", "cores")
+    assert gpu["net"]["search"]["share"] > 0
+    assert gpu["selfplay"]["search_on"] == "cores"
+    assert (gpu["sharing"]["selfplay"]["jobs"], gpu["sharing"]["net_changes"]) == (1, 6)
     assert gpu["sharing"]["growth_per_net_bytes"] == 0
     lines = failed(found)
     assert (code, found["ok"]) == ((1, False) if lines else (0, True))
@@ -89,10 +93,9 @@ def test_a_healthy_gpu_is_measured_with_a_job_on_every_core(machine: Machine):
 
 def test_each_planted_fault_is_named(machine: Machine):
     machine.card.programs = {4242: ("blender", 5 << 30)}
-    code, found = machine.examine("fp32 leak", "--set", "jobs.gpu_slots_per_device=1")
+    code, found = machine.examine("fp32 leak kernels", "--set", "jobs.gpu_slots_per_device=1")
     lines = failed(found)
     assert code == 1
-    assert lines["GPU 0 cause"].startswith("only 1 job may use the GPU (jobs.gpu_slots_per_device is 1)")
     (gpu,) = found["measured"]["gpus"]
     assert gpu["training"]["trouble"] == ""
     assert gpu["net"]["precision"] == "fp32"
@@ -101,9 +104,11 @@ def test_each_planted_fault_is_named(machine: Machine):
     if speeds["bf16"] > FASTER * speeds["fp32"]:  # unless the host's load has disturbed the measurement
         assert "selfplay uses fp32" in lines["GPU 0 precision"]
     assert "blender (process 4242) is using 5.4 GB of GPU memory" in lines["GPU 0 programs"]
-    assert lines.keys() - {"GPU 0 training", "GPU 0 precision"} == {"GPU 0 cause", "GPU 0 programs", "GPU 0 selfplay"}
+    assert lines.keys() - {"GPU 0 training", "GPU 0 precision", "GPU 0 cause", "GPU 0 selfplay"} == {"GPU 0 programs"}
     warnings = {finding["check"]: finding["advice"] for finding in found["findings"] if finding["level"] == "warn"}
     assert "can crowd out training" in warnings["GPU 0 memory"]
+    assert "upgrade the NVIDIA driver" in warnings["GPU 0 search"]
+    assert "set it to auto" in warnings["slots"]
 
 
 def test_preparations_that_fail_are_one_error(machine: Machine, monkeypatch: pytest.MonkeyPatch):

@@ -1,7 +1,7 @@
 """`python -m tests.e2e.programs.gpu_trial_job net|job SPEC_FILE`: the programs of `doctor --gpu` on simulated GPUs.
 
 RINGRIFT_PLANTED names faults: `fp32`: jobs evaluate small batches in fp32; `no-cuda`: PyTorch is a CPU build; `leak`:
-each net gets a new CUDA stream.
+each net gets a new CUDA stream; `kernels`: the CUDA kernels fail their check.
 """
 
 import os
@@ -11,12 +11,14 @@ import torch
 
 from p2p.doctor.gpu import bare_net
 from ringrift_core.config.environment import GPU_LEASES
+from ringrift_core.errors import CudaError
 from ringrift_core.jobs import selfplay, training
 from ringrift_core.jobs.__main__ import main
 from ringrift_core.nn.autotune import inference_settings
 from ringrift_core.nn.autotune.speed_measurement import TunedSettings
 from ringrift_core.nn.backends.gpu_net import GpuNet
 from ringrift_core.selfplay import concurrency
+from ringrift_core.selfplay.slots import timing
 from tests.e2e.programs.paced_job import pace_selfplay
 from tests.fake_gpu import fake_torch
 from tests.fake_gpu.gpu_job import plug_in
@@ -29,10 +31,17 @@ def leak_stream(net: GpuNet, _weights: object) -> None:
     net._stream = torch.cuda.Stream()
 
 
+def refuse_kernels(*_: object) -> None:
+    raise CudaError("a simulated GPU runs no kernels")
+
+
 if __name__ == "__main__":
     program = sys.argv.pop(1)
     fake_torch.LOADING_S = 0.0  # the tuner has tests of its own
-    bare_net.MEASURE_S = 0.2  # these GPUs always have the same speed
+    bare_net.MEASURE_S = bare_net.SELFPLAY_S = 0.2  # these GPUs always have the same speed
+    bare_net.check_cuda_kernels = refuse_kernels if "kernels" in PLANTED else lambda *_: None
+    timing.prepare_graph_pass = refuse_kernels
+    timing.WARM_UP_TICKS = 1
     selfplay.REPORT_EVERY_S = training.REPORT_EVERY_S = 0.5
     concurrency.GAMES_MIN = 1 << 20  # batches that still grow after the short wait of a test would look like a leak
     training.LOG_EVERY = 10

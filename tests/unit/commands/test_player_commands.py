@@ -1,4 +1,4 @@
-"""`ringrift match`, `net`, `bench search`, `bench selfplay`, and computers at the table."""
+"""`ringrift match`, `net`, `bench search`, and computers at the table."""
 
 import io
 import json
@@ -7,10 +7,8 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from ringrift_core.commands.bench import selfplay as selfplay_bench
 from ringrift_core.commands.bench.search import bench_search
 from ringrift_core.commands.bench.search import format_search_report as search_text
-from ringrift_core.commands.bench.selfplay import bench_selfplay, format_selfplay_report
 from ringrift_core.commands.match import run_match_command
 from ringrift_core.commands.net import create_net_file, describe_checkpoint
 from ringrift_core.commands.play import play_in_terminal
@@ -91,16 +89,3 @@ def test_the_search_benchmark_counts_no_forced_position():
     assert results[0]["judged_per_decision"] == 1
     assert results[1]["distinct_per_decision"] > 4
     assert "uniform" in search_text(report)
-
-
-def test_the_selfplay_benchmark_compares_with_the_bare_net(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(selfplay_bench, "RECORDED_BATCHES", 2)
-    monkeypatch.setattr(selfplay_bench, "RECORD_EVERY", 2)
-    report = bench_selfplay("hex8_2p", ["nano"], 2, 0.2, 1, 1)
-    results = report["results"]
-    assert isinstance(results, list)
-    (figures,) = results
-    assert figures["forced_judged"] == 0
-    assert figures["forward_per_s"] > 0 < figures["share_of_forward"]
-    assert figures["batch_fill"] > 0.9
-    assert "share_of_forward" in format_selfplay_report(report)

@@ -11,16 +11,17 @@ from p2p.doctor.gpu import bare_net
 from p2p.doctor.gpu.bare_net import (
     benchmark_net,
     explain_cuda_error,
+    measure_search,
     measure_training_speeds,
     output_error_against_cpu,
     policy_softmax,
-    write_random_net,
+    write_net,
 )
 from p2p.doctor.gpu.benchmark_verdicts import TOLERANCES
-from p2p.doctor.gpu.results import NetBenchmarkSpec
+from p2p.doctor.gpu.results import NetBenchmarkSpec, SearchResult
+from ringrift_core.errors import CudaError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.autotune.inference_settings import random_positions
-from ringrift_core.nn.backends import cuda_devices
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.selfplay.shard_io import write_shard
@@ -33,13 +34,13 @@ GAME, CPU = "hex8_2p", torch.device("cpu")
 def spec(tmp_path: Path) -> NetBenchmarkSpec:
     write_shard(tmp_path / "shards", played_games(GAME, 16, 1), shard_metadata(GAME, created_at=datetime.now(UTC)))
     made = NetBenchmarkSpec(game=GAME, size="nano", net=tmp_path / "net.pth", shards=tmp_path / "shards", batch=16)
-    write_random_net(made)
+    write_net(made)
     return made
 
 
 def test_training_is_timed_in_each_precision(spec: NetBenchmarkSpec, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(bare_net, "MEASURE_S", 0.01)
-    monkeypatch.setattr(cuda_devices, "synchronize", lambda _device: None)
+    monkeypatch.setattr(bare_net, "MEASURE_S", 0.0)
+    monkeypatch.setattr(bare_net, "WARM_UP_STEPS", 1)
     speeds = measure_training_speeds(spec.model_copy(update={"batch": 2}), load_checkpoint(spec.net).net, CPU)
     assert speeds.keys() == {"fp32", "bf16", "fp16"}
     assert min(speeds.values()) > 0
@@ -81,20 +82,10 @@ def test_what_cuda_refuses_comes_with_what_to_do(error: str, advice: str):
     assert said.startswith(advice)
 
 
-def test_throughput_includes_queued_work_but_not_the_warmup(monkeypatch):
-    spent_s = [100.0]
-    queued_s = []
-    loading_s = [60.0]
+@pytest.mark.parametrize("error", [CudaError("no search agrees"), RuntimeError("no search agrees\nin a kernel")])
+def test_kernels_that_fail_or_crash_are_reported_instead_of_a_speed(spec, monkeypatch, error):
+    def fail(*_):
+        raise error
 
-    def launch():
-        spent_s.append(0.25)
-        queued_s.append(loading_s.pop() if loading_s else 0.75)
-
-    def synchronize():
-        spent_s.extend(queued_s)
-        queued_s.clear()
-
-    monkeypatch.setattr(bare_net, "perf_counter", lambda: sum(spent_s))
-    monkeypatch.setattr(bare_net, "MEASURE_S", 2.0)
-    assert bare_net.measure_throughput(launch, 64, synchronize) == 64
-    assert spent_s.count(0.25) == bare_net.WARMUP_CALLS + 8
+    monkeypatch.setattr(bare_net, "check_cuda_kernels", fail)
+    assert measure_search(spec, NetEvaluator(load_checkpoint(spec.net).net)) == SearchResult(trouble="no search agrees")

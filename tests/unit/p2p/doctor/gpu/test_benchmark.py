@@ -68,6 +68,8 @@ class FakeJob:
         work = 0
         await self._keep_running(2.1)
         yield {"event": "device", "device": "GPU-9" if self.fault == "strays" else self.request.gpu}
+        if self.fault == "falls back":
+            yield {"event": "fallback", "fallback": "NoCudaKernels", "warning": "no kernels"}
         while self.fault != "crashes" and await self._keep_running(1):
             if net != self._linked_net():
                 net = self._linked_net()
@@ -76,7 +78,8 @@ class FakeJob:
             is_shared = len({job.request.kind for job in self.machine.running(self.request.gpu)}) > 1
             work += 1 if is_shared else 4
             slots = min(self.leaked_bytes, 2 * LEAK_BYTES) if self.fault == "grows" else 8
-            yield {"event": "progress", "judged": 250 * work, "decisions": 5 * work, "step": work, "slots": slots}
+            counts = {"judged": 250 * work, "decisions": 5 * work, "step": work, "slots": slots}
+            yield {"event": "progress", "search_on": "cores" if self.fault else "cuda", **counts}
 
     def _linked_net(self):
         return Path(self.spec["model"]).readlink() if self.request.kind == "selfplay" else None
@@ -151,52 +154,65 @@ def machine(tmp_path, monkeypatch):
 async def test_each_gpu_is_measured_with_its_jobs_alone_and_together(machine):
     tasks_before = asyncio.all_tasks()
     machine.gpus = (FIRST, SECOND, BROKEN)
-    report = await machine.benchmark(3, training={"batch_size": 64, "threads": 2}, selfplay={"sims": 48}).run()
+    report = await machine.benchmark(6, training={"batch_size": 64, "threads": 2}, selfplay={"sims": 48}).run()
     first, second, broken = report.gpus
-    assert (report.cores, report.slots, report.batch, report.threads) == (3, 2, 64, 2)
+    assert (report.cores, report.slots, report.batch, report.threads) == (6, 2, 64, 2)
     assert report.all_reduce == AllReduceResult(gpus=2)
     assert first.selfplay == JobThroughput(
-        jobs=2, per_s=2000, games_per_h=2880, busy_share=0.6, cores_busy=1, machine_busy_share=0.4, limit="load"
+        jobs=1,
+        per_s=1000,
+        games_per_h=1440,
+        busy_share=0.3,
+        cores_busy=0.5,
+        machine_busy_share=0.4,
+        limit="load",
+        search_on="cuda",
     )
     assert (second.selfplay.jobs, second.selfplay.per_s, second.selfplay.busy_share) == (1, 1000, 0.3)
     assert (first.training.per_s, first.training.games_per_h, first.training.trouble) == (256, None, "")
     sharing = first.sharing
-    assert (sharing.selfplay.per_s, sharing.training.per_s, sharing.training_share) == (500, 64, 0.25)
-    assert (sharing.net_changes, sharing.growth_per_net_bytes) == (6, 2 * LEAK_BYTES)
+    assert (sharing.selfplay.per_s, sharing.training.per_s, sharing.training_share) == (250, 64, 0.25)
+    assert (sharing.net_changes, sharing.growth_per_net_bytes) == (6, LEAK_BYTES)
 
     assert (first.load_before, first.programs, first.heat) == (0, (), ThermalStats(celsius=70))
     assert (second.load_before, second.programs[0].pid, second.net.computed_on) == (0.1, 77, "GPU-1")
     assert "it fell off the bus" in broken.net.trouble
     assert [stage.split()[0] for stage in machine.stages] == ["checking", "1", "2", "3", "4", "5"]
     assert not machine.jobs["selfplay-0"].spec["may_compile"]
+    assert "selfplay-2" not in machine.jobs
+    for spec in (machine.jobs["selfplay-0"].spec, machine.jobs["net-0"].spec):
+        assert (spec["threads"], spec["sims"], spec["search_version"]) == (3, 48, 2)
     assert asyncio.all_tasks() == tasks_before
 
 
 @pytest.mark.parametrize(
-    ("faults", "jobs", "trouble"),
+    ("fault", "trouble"),
     [
-        ({"selfplay-1": "crashes"}, 2, "a job ended: CUDA error"),
-        ({"selfplay-1": "strays"}, 2, "a job ran on the wrong device: it was granted GPU-0 but is running on GPU-9"),
-        ({"selfplay-0": "hangs", "selfplay-1": "hangs"}, 2, "a job did not start computing within 6 s"),
-        ({"selfplay-1": "hangs"}, 1, ""),
+        ("crashes", "a job ended: CUDA error"),
+        ("strays", "a job ran on the wrong device: it was granted GPU-0 but is running on GPU-9"),
+        ("hangs", "a job did not start computing within 6 s"),
     ],
 )
 @threadless_with_monotonic
-async def test_faulty_selfplay_is_reported_but_one_slow_starter_is_only_left_out(machine, faults, jobs, trouble):
-    machine.faults = faults
-    (gpu,) = (await machine.benchmark(8).run()).gpus
-    assert (gpu.selfplay.jobs, gpu.selfplay.trouble) == (jobs, trouble)
-    assert "selfplay-2" not in machine.jobs
+async def test_faulty_selfplay_is_reported(machine, fault, trouble):
+    machine.faults = {"selfplay-0": fault}
+    (gpu,) = (await machine.benchmark().run()).gpus
+    assert gpu.selfplay.trouble == trouble
+
+
+@threadless_with_monotonic
+async def test_a_job_that_does_without_the_cuda_kernels_is_reported(machine):
+    machine.faults = {"selfplay-0": "falls back"}
+    (gpu,) = (await machine.benchmark().run()).gpus
+    assert (gpu.selfplay.search_on, gpu.selfplay.fallback, gpu.training.fallback) == ("cores", "no kernels", "")
 
 
 @threadless_with_monotonic
 async def test_changes_of_net_do_not_count_while_batches_are_growing(machine):
     machine.faults = {"selfplay-0": "grows"}
-    machine.host_bytes = GIB
     (gpu,) = (await machine.benchmark(1).run()).gpus
     assert machine.jobs["selfplay-0"].leaked_bytes == 9 * LEAK_BYTES
     assert (gpu.sharing.net_changes, gpu.sharing.growth_per_net_bytes) == (6, LEAK_BYTES)
-    assert gpu.selfplay.limit == "host_memory"
 
 
 @threadless_with_monotonic
@@ -206,12 +222,12 @@ async def test_a_leak_is_found_when_nets_change_faster_than_the_gpu_is_sampled(m
     assert gpu.sharing.growth_per_net_bytes == LEAK_BYTES
 
 
-@pytest.mark.parametrize(("exclusive", "limit"), [(False, "gpu_memory"), (True, "exclusive")])
 @threadless_with_monotonic
-async def test_a_gpu_without_free_memory_gets_no_jobs(machine, exclusive, limit):
-    machine.gpus = (replace(FIRST, memory_free_bytes=1000, exclusive=exclusive),)
+async def test_a_gpu_without_free_memory_gets_no_jobs(machine):
+    machine.gpus = (replace(FIRST, memory_free_bytes=1000),)
     (gpu,) = (await machine.benchmark(1).run()).gpus
-    assert (gpu.selfplay.jobs, gpu.selfplay.limit, gpu.selfplay.trouble) == (0, limit, "")
+    assert (gpu.selfplay.jobs, gpu.selfplay.limit) == (0, "gpu_memory")
+    assert "too little free memory" in gpu.selfplay.trouble
     assert "too little free memory" in gpu.training.trouble
     assert (gpu.sharing.training_share, gpu.sharing.net_changes, gpu.sharing.growth_per_net_bytes) == (None, 0, None)
 

@@ -17,8 +17,9 @@ HEALTHY: dict[str, Any] = {
     "net": {
         "computed_on": "GPU-a", "differences": {"fp32": 0.001, "bf16": 0.012}, "precision": "bf16",
         "positions_per_s": {"fp32": 200_000, "bf16": 380_000}, "samples_per_s": {"fp32": 25_000, "bf16": 47_000},
+        "search": {"search_on": "cuda", "samples_per_s": 7_000, "positions_per_s": 361_000, "share": 0.95},
     },
-    "selfplay": {"jobs": 16, "per_s": 370_000, "games_per_h": 1_400_000, "busy_share": 0.97, "cores_busy": 13.0},
+    "selfplay": {"jobs": 1, "per_s": 370_000, "games_per_h": 1_400_000, "busy_share": 0.97, "cores_busy": 13.0},
     "training": {"jobs": 1, "per_s": 40_000, "busy_share": 0.84, "cores_busy": 1.0},
 }  # fmt: skip
 
@@ -33,18 +34,33 @@ def found(changes: dict[str, dict[str, Any]], **machine: Any) -> GpuBenchmarkRep
 def test_a_healthy_gpu_passes():
     lines = assess_gpu_benchmark(found({}))
     assert [(it.subject, it.severity) for it in lines] == [
-        (f"GPU 0 {it}", Severity.INFO) for it in ("net", "selfplay", "training")
+        (f"GPU 0 {it}", Severity.INFO) for it in ("net", "search", "selfplay", "training")
     ]
-    assert lines[1].message.startswith("97% busy with 16 jobs: 370,000 positions/s, 1,400,000 games/h")
+    assert lines[1].message == "runs in CUDA kernels: 7,000 samples/s, 361,000 positions/s (95% of the net alone)"
+    assert lines[2].message.startswith("97% busy: 370,000 positions/s, 1,400,000 games/h")
+
+
+@pytest.mark.parametrize(
+    ("changes", "machine", "check", "words"),
+    [
+        ({"net": {"search": {"trouble": "no PTX"}}}, {}, "GPU 0 search", "on the cores: no PTX; upgrade the NVIDIA"),
+        ({"selfplay": {"fallback": "failed earlier"}}, {}, "GPU 0 search", "delete the folder /cache/tuning"),
+        ({"training": {"fallback": "no graph"}}, {}, "GPU 0 training", "no graph"),
+        ({}, {"slots": 4}, "slots", "jobs.gpu_slots_per_device is 4"),
+    ],
+)
+def test_a_slower_way_of_working_is_a_warning_with_a_remedy(changes, machine, check, words):
+    (line,) = (line for line in assess_gpu_benchmark(found(changes, **machine)) if line.severity != Severity.INFO)
+    assert (line.subject, line.severity) == (check, Severity.WARNING)
+    assert words in f"{line.message}; {line.remedy}"
 
 
 @pytest.mark.parametrize(
     ("changes", "machine", "check", "text", "advice"),
     [
         (
-            {"selfplay": {"jobs": 1, "busy_share": 0.16}}, {"slots": 1}, "cause",
-            "only 1 job may use the GPU (jobs.gpu_slots_per_device is 1), but 16 cores are free",
-            "set jobs.gpu_slots_per_device to auto",
+            {"selfplay": {"search_on": "cuda", "busy_share": 0.6, "cores_busy": 1.0}}, {"size": "nano"}, "cause",
+            "the core that queues the GPU's work is too slow for a nano net", "use a larger net",
         ),
         (
             {"net": {"precision": "fp32"}}, {}, "precision",
@@ -66,20 +82,16 @@ def test_a_healthy_gpu_passes():
             "an unidentified program is using 20.0 GB", "stop the program",
         ),
         (
-            {"selfplay": {"jobs": 5, "busy_share": 0.5}, "": {"memory_free_bytes": 79 * GB}}, {}, "cause",
-            "free GPU memory (79.0 GB) is enough for 5 jobs, not for 16", "stop other programs that use GPU memory",
-        ),
-        (
-            {"selfplay": {"jobs": 16, "busy_share": 0.34, "cores_busy": 15.0}}, {"size": "nano"}, "cause",
+            {"selfplay": {"jobs": 1, "busy_share": 0.34, "cores_busy": 15.0}}, {"size": "nano"}, "cause",
             "16 cores are not enough for this GPU: a nano net needs about 43", "use more cores per GPU",
         ),
         (
-            {"selfplay": {"jobs": 16, "busy_share": 0.34, "cores_busy": 3.0}}, {}, "cause",
-            "cause unclear: 16 jobs used only 3.0 cores while the GPU was 34% busy", "rerun the test with --json",
+            {"selfplay": {"jobs": 1, "busy_share": 0.34, "cores_busy": 3.0}}, {}, "cause",
+            "cause unclear: selfplay used only 3.0 of 16 cores while the GPU was 34% busy", "rerun the test",
         ),
         (
-            {"selfplay": {"jobs": 16, "busy_share": 0.34, "cores_busy": 3.0, "machine_busy_share": 0.99}}, {}, "cause",
-            "other programs are using the cores: 16 jobs had only 3.0 of 16 cores", "stop the other programs",
+            {"selfplay": {"jobs": 1, "busy_share": 0.34, "cores_busy": 3.0, "machine_busy_share": 0.99}}, {}, "cause",
+            "other programs are using the cores: selfplay had only 3.0 of 16 cores", "stop the other programs",
         ),
         (
             {"training": {"busy_share": 0.22, "per_s": 10_000}}, {}, "training",
@@ -121,8 +133,8 @@ def test_each_fault_is_named_with_its_figure_and_what_to_do(
     assert has_usable_gpu(measured)
 
 
-def test_cores_that_do_not_divide_evenly_are_no_lack_of_memory():
-    one = found({"selfplay": {"jobs": 5, "busy_share": 0.5, "cores_busy": 5.0}})
+def test_cores_that_do_not_divide_evenly_are_rounded_down():
+    one = found({"selfplay": {"busy_share": 0.5, "cores_busy": 5.0}})
     three = one.model_copy(update={"gpus": one.gpus * 3})
     assert {it.message.partition(":")[0] for it in assess_gpu_benchmark(three) if it.subject == "GPU 0 cause"} == {
         "5 cores are not enough for this GPU"
@@ -131,8 +143,8 @@ def test_cores_that_do_not_divide_evenly_are_no_lack_of_memory():
 
 def test_without_a_reported_load_the_speed_of_the_net_alone_counts():
     lines = assess_gpu_benchmark(found({"selfplay": {"busy_share": None, "per_s": 190_000, "cores_busy": 15.0}}))
-    assert lines[1].message.startswith("about 50% busy, judging by its speed, with 16 jobs: 190,000 positions/s")
-    assert (lines[1].severity, lines[2].subject) == (Severity.CRITICAL, "GPU 0 cause")
+    assert lines[2].message.startswith("about 50% busy, judging by its speed: 190,000 positions/s")
+    assert (lines[2].severity, lines[3].subject) == (Severity.CRITICAL, "GPU 0 cause")
 
 
 def test_a_net_that_does_not_compute_is_the_only_fault():
@@ -151,7 +163,7 @@ def test_a_machine_without_a_usable_gpu_says_why():
 
 
 SHARING = {
-    "selfplay": {"jobs": 16, "per_s": 20_000}, "training": {"jobs": 1, "busy_share": 0.95}, "training_share": 0.91,
+    "selfplay": {"jobs": 1, "per_s": 20_000}, "training": {"jobs": 1, "busy_share": 0.95}, "training_share": 0.91,
     "net_changes": 10, "growth_per_net_bytes": 0,
 }  # fmt: skip
 
@@ -161,9 +173,14 @@ SHARING = {
     [
         ({}, "sharing", Severity.INFO, "training runs at 91% of its speed alone, and the GPU is 95% busy"),
         ({}, "memory", Severity.INFO, "grows by 0 MB per net (10 changes of net)"),
-        ({"selfplay": {"jobs": 0}}, "sharing", Severity.INFO, "selfplay leaves the GPU"),
         (
-            {"training_share": 0.08, "selfplay": {"jobs": 16, "per_s": 340_000}},
+            {"selfplay": {"jobs": 0, "trouble": "no job could start"}},
+            "sharing",
+            Severity.INFO,
+            "selfplay leaves the GPU",
+        ),
+        (
+            {"training_share": 0.08, "selfplay": {"jobs": 1, "per_s": 340_000}},
             "sharing",
             Severity.WARNING,
             "does not yield",
@@ -171,8 +188,13 @@ SHARING = {
         ({"training_share": 0.79}, "sharing", Severity.WARNING, "look for other programs"),
         ({"training_share": None}, "sharing", Severity.WARNING, "too few steps"),
         ({"training": {"busy_share": 0.8}}, "sharing", Severity.WARNING, "raise training.batch_size"),
-        ({"selfplay": {"trouble": "a job ended: out of memory"}}, "sharing", Severity.CRITICAL, "out of memory"),
-        ({"growth_per_net_bytes": 16 * 86_000_000}, "memory", Severity.WARNING, "grows by 1,376 MB per net"),
+        (
+            {"selfplay": {"jobs": 1, "trouble": "a job ended: out of memory"}},
+            "sharing",
+            Severity.CRITICAL,
+            "out of memory",
+        ),
+        ({"growth_per_net_bytes": 86_000_000}, "memory", Severity.WARNING, "grows by 86 MB per net"),
         ({"growth_per_net_bytes": None}, "memory", Severity.WARNING, "not measured"),
     ],
 )
@@ -182,20 +204,6 @@ def test_sharing_and_memory_growth_are_reported(changes, check, level, words):
     assert line.severity == level
     assert words in f"{line.message}; {line.remedy}"
     assert {other.severity for other in lines.values()} == {Severity.INFO}
-
-
-@pytest.mark.parametrize(
-    ("limit", "words"),
-    [
-        ("exclusive", "compute mode"),
-        ("host_memory", "this machine's memory"),
-        ("gpu_memory", "free GPU memory"),
-        ("load", "keeps adding jobs"),
-    ],
-)
-def test_the_limit_on_selfplay_jobs_is_named(limit, words):
-    lines = assess_gpu_benchmark(found({"selfplay": {"jobs": 1, "busy_share": 0.2, "limit": limit}}))
-    assert words in next(line.message for line in lines if line.subject == "GPU 0 cause")
 
 
 @pytest.mark.parametrize(
@@ -233,7 +241,7 @@ UNKNOWN_MEMORY = {"memory_bytes": None, "memory_free_bytes": None, "load_before"
         ({"selfplay": {"trouble": "crashed", "busy_share": 0}, "": {"sharing": {}}}, {}, ["selfplay"]),
         ({"training": {"trouble": "crashed"}, "": {"sharing": {}}}, {}, ["training"]),
         ({"net": {"precision": "fp32", "positions_per_s": {"fp32": 100, "bf16": 101}}}, {}, []),
-        ({"": {"sharing": {"training_share": 0.5, "growth_per_net_bytes": 16_000_000}}}, {}, []),
+        ({"": {"sharing": {"training_share": 0.5, "growth_per_net_bytes": 1_000_000}}}, {}, []),
         ({"": {"programs": [{"pid": 7}], **UNKNOWN_MEMORY}}, {}, []),
         ({"": {"programs": [{"pid": 7, "memory_bytes": GB}]}}, {}, ["programs"]),
         ({"": {"load_before": 0.5}}, {}, ["programs"]),
