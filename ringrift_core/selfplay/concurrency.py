@@ -16,7 +16,7 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.slots.settings import SelfplaySettings
 
-GAME_S = 900.0  # the longest that a game should take on average
+GAME_S = 240.0  # the longest that a game should take on average; most then end within one turn on a GPU
 GAMES_MIN = 64  # fewer games leave a GPU idle
 GROWS_EVERY_S = 5.0  # the limit is recomputed this often, and at most doubles each time
 # The interval on a GPU while twice as many games would finish in time even at SAFE_RATE_SHARE of the measured rate.

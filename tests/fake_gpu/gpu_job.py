@@ -35,10 +35,13 @@ def plug_in(kind: str, exact_max: int = 0) -> None:
 
 
 def evaluate_and_charge(runner, evaluate, driver, evaluator, slots):
-    """Evaluate a batch, and charge the searches that have led to it, which the job's threads share."""
+    """Evaluate a batch, and charge its searches. Several threads share them, and search while a batch is evaluated."""
+    started = driver.clock()
     evaluated = evaluate(runner, evaluator, slots)
-    threads = max(1, len(runner._threads))
-    driver.compute(SEARCH_S[runner.games.board.board_type] * len(evaluated) / threads)
+    search_s = SEARCH_S[runner.games.board.board_type] * len(evaluated)
+    if runner._threads:
+        search_s = max(0.0, search_s / len(runner._threads) - (driver.clock() - started))
+    driver.compute(search_s)
     return evaluated
 
 

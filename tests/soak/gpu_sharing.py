@@ -43,7 +43,7 @@ MACHINES = {
     "24GiB-64": ("NVIDIA GeForce RTX 4090", 64),
 }
 TRAINING_SPEED_MIN = 0.8
-BUSY_MIN = 0.8  # the simulated GPU runs no CUDA kernels, so it waits while its one selfplay process searches
+BUSY_MIN = 0.9
 GROWTH_MIB_MAX = 8  # of a process; to time the compiler it copies its net once, which takes 6 MiB with `small`
 FIRST_GAMES = 800  # that the node is given once it is playing; waiting for its own would double the time
 POLL_S = 0.25
