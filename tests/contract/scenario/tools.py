@@ -39,6 +39,8 @@ def learning(user):
     user.names["shard"] = str(next(Path("shards").glob("*.npz")))
     user.run("ringrift shards check shards --json", values="wrong")
     user.run("ringrift shards show $shard --json")
+    # Only one game in 20 is kept for validation, so the first 24 may have none.
+    user.prepare(f"ringrift selfplay {GAME} --games 80 --sims 2 --seed 8 --out shards --processes 1 --deterministic")
     user.run(f"ringrift train shards {GAME} --size nano --out run --steps 2 --batch 16 --seed 3 --precision fp32 "
              "--threads 1 --json", values="game seed step steps candidate")  # fmt: skip
     user.run(f"ringrift train shards {GAME} --out other", note="no size")
