@@ -8,6 +8,7 @@ import pytest
 import torch
 
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.nn.net import Net
@@ -17,20 +18,23 @@ from ringrift_core.training.losses import Losses
 from ringrift_core.training.trainer import Trainer, TrainerSettings
 from tests.support.builders.training_shards import KEY, all_samples
 
-STEPS, BATCH = 60, 32
+STEPS, BATCH = 120, 32
+LATE_SHARE = 0.2  # earlier positions say too little about the winner for so short a run
 
 
 @pytest.fixture(scope="module")
 def rows(tmp_path_factory: pytest.TempPathFactory) -> tuple[TrainingSamples, TrainingSamples]:
-    """Rows of the rules of thumb to train on, and of other games to judge by."""
+    """Late rows of the rules of thumb to train on, and of other games to judge by."""
     found = []
-    for seed, count in ((1, 60), (2, 12)):
+    for seed, count in ((1, 240), (2, 120)):
         folder = tmp_path_factory.mktemp("data")
         asked = SelfplaySpec(
             game=KEY, model="heuristic", out=folder, seed=seed, games=count, sims=0, deterministic=True
         )
         run_selfplay(asked, lambda _report: None, lambda: False)
-        found.append(all_samples(folder))
+        samples = all_samples(folder)
+        plies = samples.states[:, at.PLY]
+        found.append(samples.select(np.flatnonzero(plies >= np.quantile(plies, 1 - LATE_SHARE))))
     return found[0], found[1]
 
 
@@ -67,7 +71,7 @@ def drawn(assembler: BatchTensorBuilder, count: int) -> Iterator[tuple[np.ndarra
 
 
 def test_shuffled_targets_teach_nothing_that_sound_games_confirm(rows):
-    """Measured: policy 2.62 and 2.76 (chance 2.75, the least 2.39), value 0.60 and 0.69."""
+    """Measured: policy 1.61 and 1.85 (chance 1.85), value 0.63 and 0.70."""
     taught, judged = rows
     chance = float(np.log(np.diff(judged.legal.offsets)).mean())
     sound = trained_on(taught, judged)
