@@ -22,7 +22,7 @@ from ringrift_core.selfplay.spool import PACK_S, lock_spool, pack_spool
 GAMES_PER_SHARD = 256
 FIRST_SHARD_AGE_S = 1.0  # an empty folder gets its first shard this early, so that a new user soon sees games
 THREADS = 2  # one can replay games while the other packs the spool
-QUEUE_MAX = 64  # with more shards waiting for the disk, the play waits too
+QUEUE_MAX = 16  # with more shards waiting for the disk, the play waits too; a killed job loses them
 # The spool is packed early once the job has put this many samples there. No shard can be written during packing, and
 # this many take about two seconds.
 PACK_SAMPLES = 4 * MERGED_SAMPLES_MAX

@@ -85,6 +85,8 @@ def _create_cuda_runner_if_faster(
         f"{resources.threads} threads, {describe_hardware(device)} {cuda_devices.gpu_uuid(device)}, "
         f"about {1 << slots.bit_length()} slots"
     )
+    # The driver's first translation takes long enough for a job to be killed, which must not count as FAILED.
+    CudaRunner(key, settings, 1, device)
     measure = partial(_time_both_ways, key, learner, settings, resources)
     choice = load_or_measure(question, device, measure, meanwhile=FAILED, waits=True)
     if choice == FAILED:
