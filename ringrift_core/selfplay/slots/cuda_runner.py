@@ -91,13 +91,17 @@ class CudaRunner(SlotRunner):
 
     def __init__(self, key: ConfigKey, settings: SelfplaySettings, slots: int, device: torch.device) -> None:
         """Allocate the slots. Raises CudaError if the kernel cannot be loaded."""
-        super().__init__(SlotGames(TorchMemory(device), key, settings, slots, slots, STEPS), RETURNED_SHARE)
+        super().__init__(SlotGames(TorchMemory(device), key, settings, slots, None, STEPS), RETURNED_SHARE)
         self._device = device
         self._module: Any = torch.get_device_module(device)
-        self._streams = [GameStream(self.games, device) for _ in range(GAME_STREAMS)]
         self._batches: dict[int, list[NetBatch]] = {}  # by the id of an evaluator; the next to be used comes first
         self._pending: list[NetBatch] = []  # batches whose slots are READY
         self._next_slot = 0  # where the next batch begins, so that all slots get their turn
+        self.bind_kernel()
+
+    def bind_kernel(self) -> None:
+        """Prepare the calls of the game kernel, with the present arrays. No kernel may be running."""
+        self._streams = [GameStream(self.games, self._device) for _ in range(GAME_STREAMS)]
 
     def evaluate(self, evaluator: Evaluator, slots: IntArray) -> IntArray:
         """Queue the largest batch that these slots fill."""
@@ -143,7 +147,7 @@ class CudaRunner(SlotRunner):
         if index is None:
             return False
         if self._streams[index].arrays is not self.games.arrays:  # the records have grown
-            self._streams = [GameStream(self.games, self._device) for _ in self._streams]
+            self.bind_kernel()
         stream = self._streams[index]
 
         stream.slots[: len(slots)].copy_(torch.from_numpy(slots), non_blocking=True)

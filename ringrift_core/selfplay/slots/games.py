@@ -40,15 +40,15 @@ class SlotGames:
     """All arrays of the slots. A method may only be given slots that no kernel is running."""
 
     def __init__(
-        self, memory: Memory, key: ConfigKey, settings: SelfplaySettings, slots: int, workspaces: int, steps: int
+        self, memory: Memory, key: ConfigKey, settings: SelfplaySettings, slots: int, threads: int | None, steps: int
     ) -> None:
-        """Allocate the slots. game_arrays.py explains WORKSPACES and STEPS."""
+        """Allocate the slots. `threads` is None on a GPU; game_arrays.py explains STEPS."""
         start = Game.start(key)
         self.memory = memory
         self.board = start.board
         self.players = key.players
         self.geometry = memory.upload(self.board.flat)
-        self.searches = SlotSearches(memory, self.board, key.players, settings, slots, workspaces)
+        self.searches = SlotSearches(memory, self.board, key.players, settings, slots, threads)
 
         shares = np.array([settings.full_share, *settings.opponent_shares]) * (1 << ga.DRAW_BITS)
         words = np.zeros(ga.OPPONENT_SHARES + len(settings.opponent_shares), np.int64)
@@ -56,7 +56,7 @@ class SlotGames:
         words[ga.DRAWN_DECISIONS] = min(settings.drawn_decisions, np.iinfo(np.int64).max)
         words[ga.FULL_SHARE] = shares[0]
         words[ga.STEPS] = steps
-        words[ga.WORKSPACES] = workspaces
+        words[ga.WORKSPACES] = threads or slots
         words[ga.WATCHED_SLOT] = at.NONE
         words[ga.OPPONENT_SHARES :] = shares[1:]
 

@@ -134,8 +134,8 @@ class _CountingMemory(MainMemory):
 def count_slot_bytes(key: ConfigKey, settings: SelfplaySettings) -> int:
     """The GPU memory that one game takes."""
     memory = _CountingMemory()
-    SlotGames(memory, key, settings, slots=2, workspaces=2, steps=0)
-    return memory.size_bytes // 2
+    SlotGames(memory, key, settings, slots=1, threads=None, steps=0)
+    return memory.size_bytes
 
 
 def _time_both_ways(

@@ -26,7 +26,7 @@ SLOT_CACHE_ENTRIES_PER_SIMULATION = 4  # for version 1
 
 
 class SlotSearches:
-    """The search trees of `slots` slots, and `workspaces` sets of caches and scratch memory (kernels/workspaces.py)."""
+    """The search trees of `slots` slots, and a workspace for each of `threads`, or if that is None for each slot."""
 
     entry: Callable[..., None]  # the kernel that advances games
     arguments: tuple[Any, ...]  # its last arguments
@@ -35,14 +35,14 @@ class SlotSearches:
     root_priors: Any  # and this one with their priors
 
     def __init__(
-        self, memory: Memory, board: Board, players: int, settings: SelfplaySettings, slots: int, workspaces: int
+        self, memory: Memory, board: Board, players: int, settings: SelfplaySettings, slots: int, threads: int | None
     ) -> None:
         self.batches = 0
         self.batch_slots = 0  # games in play, summed over the batches
         self._memory = memory
         self._slots = slots
-        self._workspaces = workspaces
-        self._has_slot_workspaces = workspaces == slots > 1
+        self._workspaces = threads or slots
+        self._has_slot_workspaces = threads is None
         self._budget = max(settings.sims, settings.cheap_sims)
 
         budgets = np.array([settings.cheap_sims, settings.sims])
