@@ -170,7 +170,9 @@ def make_concurrency_tuner(
 ) -> ConcurrentGameLimit:
     """The controller that decides how many games the job plays at the same time."""
     positions = positions_per_game(ConfigKey.parse(spec.game), settings)
-    return ConcurrentGameLimit(slots, positions, on_gpu=player.on_gpu, memory_bytes_max=spec.memory_bytes_max)
+    return ConcurrentGameLimit(
+        slots, positions, on_gpu=player.on_gpu, threads=spec.threads, memory_bytes_max=spec.memory_bytes_max
+    )
 
 
 def selfplay_settings(spec: SelfplaySpec, *, by_net: bool) -> SelfplaySettings:

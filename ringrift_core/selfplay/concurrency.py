@@ -2,8 +2,8 @@
 
 Many games make large batches, which a GPU computes faster. But each game then takes longer, and on a large board each
 one needs memory. So the job plays as many as can finish within GAME_S on average and fit in its memory. Both follow
-from what the job has measured. On a GPU it starts with few games: other jobs that start on the GPU at the same time
-have yet to take their share of its throughput.
+from what the job has measured. On a GPU it starts with as many games as even slow cores finish in time. With one
+thread it starts with few: other processes that start on the GPU have yet to take their share of its throughput.
 """
 
 from collections.abc import Callable
@@ -18,6 +18,7 @@ from ringrift_core.selfplay.slots.settings import SelfplaySettings
 
 GAME_S = 240.0  # the longest that a game should take on average; most then end within one turn on a GPU
 GAMES_MIN = 64  # fewer games leave a GPU idle
+SLOW_THREAD_RATE = 1000.0  # positions per second that a thread reaches even on the largest board
 GROWS_EVERY_S = 5.0  # the limit is recomputed this often, and at most doubles each time
 # The interval on a GPU while twice as many games would finish in time even at SAFE_RATE_SHARE of the measured rate.
 FAST_GROWTH_S = 1.0
@@ -35,11 +36,13 @@ class ConcurrentGameLimit:
         positions_per_game: float,
         *,
         on_gpu: bool,
+        threads: int = 1,
         memory_bytes_max: int | None = None,
         used_bytes: Callable[[], int] = lambda: int(psutil.Process().memory_info().rss),
     ) -> None:
         """Create the limit. `memory_bytes_max` applies to the whole process, whose usage `used_bytes` returns."""
-        self.count = min(slots, GAMES_MIN) if on_gpu else slots
+        safe_games = int(GAME_S * threads * SLOW_THREAD_RATE / positions_per_game) if threads > 1 else 0
+        self.count = min(slots, max(GAMES_MIN, safe_games)) if on_gpu else slots
         self._slots = slots
         self._positions_per_game = positions_per_game
         self._memory_bytes_max = memory_bytes_max

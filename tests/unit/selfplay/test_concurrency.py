@@ -32,6 +32,11 @@ def test_on_a_card_their_number_doubles_step_by_step_and_on_cores_all_begin_at_o
     assert ConcurrentGameLimit(8, 1500, on_gpu=True, used_bytes=lambda: 0).count == 8
 
 
+@pytest.mark.parametrize(("positions", "expected"), [(100, 4096), (1500, 1280), (50_000, GAMES_MIN)])
+def test_several_threads_begin_with_the_games_that_they_surely_finish_in_time(positions, expected):
+    assert ConcurrentGameLimit(4096, positions, on_gpu=True, threads=8, used_bytes=lambda: 0).count == expected
+
+
 def test_they_fit_into_the_memory_by_what_each_has_taken():
     games: list[ConcurrentGameLimit] = []
 
