@@ -1,5 +1,6 @@
 """Stores and lists the files of unfinished games in a folder, without decoding the games (unfinished_games.py)."""
 
+from contextlib import suppress
 from pathlib import Path
 
 from ringrift_core.blob_digest import BlobRef
@@ -9,7 +10,8 @@ from ringrift_core.storage import make_folder, write_atomic
 
 SUFFIX = ".games"  # files are named CONFIG-DIGEST.games
 BYTES_MAX = 1 << 27
-FILES_MAX = 64  # files kept per folder, enough for all processes that leave a GPU at once
+FILES_MAX = 64  # files kept per configuration; a full GPU leaves up to eight at the end of its turn
+FOLDER_BYTES_MAX = 8 << 30
 
 
 def split_manifest_and_arrays(content: bytes) -> tuple[ShardManifest, bytes]:
@@ -22,15 +24,22 @@ def split_manifest_and_arrays(content: bytes) -> tuple[ShardManifest, bytes]:
 
 
 def store_unfinished_file(folder: Path, content: bytes) -> None:
-    """Store a file of unfinished games, and delete the oldest files beyond FILES_MAX.
+    """Store a file of unfinished games, and delete the oldest files beyond FILES_MAX or FOLDER_BYTES_MAX.
 
     Raises StorageError if the content is invalid or cannot be written.
     """
     manifest, _ = split_manifest_and_arrays(content)
     make_folder(folder)
     write_atomic(folder / f"{manifest.header.config_key}-{manifest.stem}{SUFFIX}", content)
-    for path in list_unfinished(folder)[FILES_MAX:]:
+    for path in list_unfinished(folder, str(manifest.header.config_key))[FILES_MAX:]:
         path.unlink(missing_ok=True)
+
+    total_bytes = 0
+    for path in list_unfinished(folder):
+        with suppress(FileNotFoundError):  # a job has claimed the file
+            total_bytes += path.stat().st_size
+            if total_bytes > FOLDER_BYTES_MAX:
+                path.unlink()
 
 
 def list_unfinished(folder: Path, game: str = "*") -> list[Path]:

@@ -219,7 +219,7 @@ class SampleStream:
                 inflated = inflated or self._inflate_shard(entry)
                 samples = inflated.shard.samples(segment.first, segment.last)
                 indices = np.flatnonzero(inflated.is_for_training[samples.row_of[:, 0]])
-                part = add_training_targets(samples, self._root_share_of(entry)).select(indices)
+                part = add_training_targets(samples, self._choose_root_share(entry)).select(indices)
                 window_bytes = self.window.sample_count * count_array_bytes(part) / max(1, len(part))
                 if window_bytes <= REPLAYED_CACHE_SHARE * self.cache.size_bytes:
                     self.cache.offer((entry.sha256, segment.first), part)
@@ -232,7 +232,7 @@ class SampleStream:
             inflated = self._inflate_shard(entry)
             for segment in split_into_segments(entry):
                 games = segment.first + np.flatnonzero(inflated.is_for_validation[segment.first : segment.last])
-                yield replay_single_games(inflated.shard, games.tolist(), self._root_share_of(entry))
+                yield replay_single_games(inflated.shard, games.tolist(), self._choose_root_share(entry))
 
     def _inflate_shard(self, entry: WindowShard) -> InflatedShard:
         inflated = self.cache.get(entry.sha256)
@@ -245,7 +245,7 @@ class SampleStream:
             self.cache.offer(entry.sha256, inflated)
         return inflated
 
-    def _root_share_of(self, entry: WindowShard) -> float:
+    def _choose_root_share(self, entry: WindowShard) -> float:
         return self.root_share if entry.searched_by_net else 0.0
 
     def _make_rng(self, epoch: int, block: int) -> np.random.Generator:

@@ -149,6 +149,20 @@ def test_a_folder_keeps_few_files_and_only_valid_ones(tmp_path: Path, monkeypatc
         store_unfinished_file(tmp_path / "few", b"anything")
 
 
+@pytest.mark.parametrize(("folder_bytes", "is_kept"), [(1 << 20, True), (100_000, False)])
+def test_the_games_of_another_configuration_wait_for_their_turn_unless_the_folder_is_full(
+    tmp_path, monkeypatch, folder_bytes, is_kept
+):
+    monkeypatch.setattr(unfinished_files, "FILES_MAX", 1)
+    monkeypatch.setattr(unfinished_files, "FOLDER_BYTES_MAX", folder_bytes)
+    waiting = tmp_path / "square19_4p-0.games"
+    waiting.write_bytes(bytes(100_000))
+    os.utime(waiting, (0, 0))
+    write_games(tmp_path, [replace(training_shards.games()[0], players=(0, 0))], shard_metadata())
+    assert waiting.exists() == is_kept
+    assert len(list_unfinished(tmp_path, str(KEY))) == 1
+
+
 @pytest.mark.parametrize(
     ("old", "new", "warning"),
     [
