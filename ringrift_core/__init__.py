@@ -5,7 +5,5 @@ Imports no other package of RingRift. Open first: game/__init__.py.
 """
 
 from ringrift_core.own_packages import install
-from ringrift_core.released_names import install_released_names
 
 install()
-install_released_names("managers", "p2p", "ringrift_core")

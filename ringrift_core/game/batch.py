@@ -173,11 +173,6 @@ class GameBatch:
         """The agent in each seat, from 1; swap_sides exchanges them, [batch, players]."""
         return self._states[:, at.AGENT + 1 : at.AGENT + 1 + self.variant.players].copy()
 
-    def are_over(self, rows: GameIndices) -> npt.NDArray[np.bool_]:
-        """Which of the selected games have ended, [k]."""
-        over: npt.NDArray[np.bool_] = self._states[_game_indices(len(self), rows), at.REASON] != 0
-        return over
-
     def deciding_agents(self, rows: GameIndices = None) -> Int16Array:
         """The agent in the seat to move, from 1, [k]."""
         indices = _game_indices(len(self), rows)
