@@ -58,10 +58,7 @@ class _RecordsFile(BaseModel):
 
 
 def read_records(backup: Path) -> BackupRecords | None:
-    """Return the records of a backup, or None if it has none, as before 0.5.0.
-
-    Raises StorageError if they cannot be read.
-    """
+    """Return the records of a backup, or None if it has none. Raises StorageError if they cannot be read."""
     path = backup / RECORDS
     if not exists(path):
         return None

@@ -22,19 +22,18 @@ from ringrift_core.selfplay.shard_io import read_manifest
 from ringrift_core.storage import exists, read_bounded
 
 INVENTORY = "inventory.json"
-PREVIOUS = "previous"  # has a folder for each earlier cluster, and for each earlier schema
+PREVIOUS = "previous"  # has a folder for each earlier cluster
 FILE_BYTES_MAX = 1 << 30  # size limit of the state and of the inventory
 
 
 class BackupInventory(BaseModel):
-    """The file inventory.json; it is separate because earlier releases refuse new keys in backup.json."""
+    """The file inventory.json."""
 
     format: Literal["ringrift.backup-inventory/1"] = "ringrift.backup-inventory/1"
-    # Equals `at` in backup.json, unless the backup was interrupted or an earlier release has updated it since.
-    at: float
+    at: float  # equals `at` in backup.json, unless the backup was interrupted
     state_sha256: str
     files: dict[str, str]  # the checksum of each file that was intact when it was copied, by name
-    has_records: bool = False  # False before 0.5.0
+    has_records: bool = False  # whether records.json must exist
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,7 +142,7 @@ def _require_records(root: Path, inventory: BackupInventory | None) -> BackupRec
 
 
 def read_inventory(backup: Path) -> BackupInventory | None:
-    """Return the inventory, or None for a backup from before 0.4.0. Raises StorageError if it cannot be read."""
+    """Return the inventory, or None if the backup has none. Raises StorageError if it cannot be read."""
     path = backup / INVENTORY
     try:
         return BackupInventory.model_validate_json(read_bounded(path, FILE_BYTES_MAX)) if exists(path) else None

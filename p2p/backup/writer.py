@@ -101,9 +101,6 @@ def write_backup(
             if stored_state is not None and _is_newer(stored_state, state):
                 logger.warning("keeping the state in %s, which is newer than this node's", target)
                 state = stored_state
-            elif stored_state is not None and stored_state.schema_version < state.schema_version:
-                # Keep the old state, because a downgrade to the earlier release needs it.
-                _archive_state(target, header, f"{stored_state.cluster_id}-schema{stored_state.schema_version}")
 
         writer = _BackupWriter(folder, target)
         # Update the records before copying too, so that an interrupted backup knows who made its shards.
@@ -271,8 +268,6 @@ def _read_stored_state(target: Path, cluster_id: str) -> ClusterState | None:
 
 def _is_newer(stored: ClusterState, state: ClusterState) -> bool:
     """Return whether the backup's state is ahead of this node's, which happens if the node was stopped or cut off."""
-    if stored.schema_version != state.schema_version:
-        return stored.schema_version > state.schema_version
     return stored.seq > state.seq and stored.now > state.now
 
 
@@ -282,11 +277,7 @@ def _archive_previous_cluster(folder: NodeFolder, state: ClusterState, target: P
         raise RingriftError(
             f"{target} contains a backup of another cluster ({header.cluster_id}): choose another folder"
         )
-    _archive_state(target, header, header.cluster_id if header.cluster_id.isalnum() else "unnamed")
-
-
-def _archive_state(target: Path, header: BackupHeader, archive_name: str) -> None:
-    archive = target / PREVIOUS / archive_name
+    archive = target / PREVIOUS / (header.cluster_id if header.cluster_id.isalnum() else "unnamed")
     # Skip this if an interrupted backup has already made the archive: it may have replaced the state since.
     if read_backup_header(archive) != header:
         storage.make_folder(archive)

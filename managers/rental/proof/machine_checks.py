@@ -63,8 +63,6 @@ def record_check_result(ledger: Ledger, machine: str, result: StepResult, now: f
     if result.step is ProofStep.SHUTDOWN:
         if result.outcome is StepOutcome.FAILED:
             return _give_up_shutdown(ledger, rental, result.detail, now)
-        if result.outcome is StepOutcome.SKIPPED:
-            return ledger.with_proof(rental.provider, proof.with_result(result))
         return ledger  # the provider's list has to confirm it
 
     ledger = ledger.with_proof(rental.provider, proof.with_machine_result(machine, result))

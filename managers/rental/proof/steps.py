@@ -54,7 +54,7 @@ def advance_proofs(ledger: Ledger, cluster: ClusterView, settings: RentalSetting
 
 
 def _begin_proof(machines: Sequence[Rental], now: float) -> ProviderProof:
-    """Begin a proof. A fleet that is already working, as after an upgrade, is not put at risk by one."""
+    """Begin a proof, unless a fleet is already working, as when `rental.follow_gains` has just been turned on."""
     working_count = sum(rental.games > 0 for rental in machines)
     if working_count <= PROOF_MACHINES:
         return ProviderProof(polled_at=now)

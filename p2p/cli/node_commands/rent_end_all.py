@@ -99,8 +99,7 @@ def _destroy_all_of_remote_node(settings: RentalSettings, costs: CostReport) -> 
     async def discard(_ledger: Ledger) -> None:
         """Store nothing."""
 
-    if costs.name_prefix is None:
-        raise RingriftError("that node runs an earlier release; run this command on its machine, without --url")
+    assert costs.name_prefix is not None, "every ledger has a prefix"
     if missing := {machine.provider for machine in costs.machines} - read_api_keys(copy_environment()).keys():
         raise RingriftError(f"machines are rented from {', '.join(sorted(missing))}, but no matching API key is set")
     cluster = costs.name_prefix.removeprefix(MACHINE_PREFIX).removesuffix("-")

@@ -1,7 +1,7 @@
 """Decides what a `rent` command trains, and predicts it for the preview.
 
 With --budget, a cluster in which nobody has chosen games or trained a net gets the values of BUDGET_PROFILE. They
-replace no value that somebody has set. A cluster whose state schema is too old for the bundled nets gets none.
+replace no value that somebody has set.
 """
 
 from collections.abc import Container, Mapping
@@ -9,11 +9,10 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from managers.deciders.learning.game_samples import GameSamples, count_bundled_samples, count_samples
-from managers.deciders.settings_changes import find_values_newer_than_schema, settings_patch_for_restart
+from managers.deciders.settings_changes import settings_patch_for_restart
 from managers.machine.node_folder import NodeFolder
 from managers.report.learning.plan_text import describe_plan
 from managers.state.cluster_state import ClusterState
-from managers.state.records.adopted_nets import BundledNet
 from managers.state.records.learners import Learner
 from p2p.api.schemas.cluster_settings import ClusterConfig, ConfigChangeRequest
 from p2p.cli.target_node import NodeTarget, call_node, parse_response
@@ -46,9 +45,7 @@ def add_budget_profile(loaded: LoadedSettings, state: ClusterState) -> LoadedSet
     """
     stored = {} if state.settings is None else state.settings.values
     has_own_net = any(map(_has_own_net, state.learners.values()))
-    is_new = not state.members and not state.learners  # its founder has yet to choose the schema
-    can_use_bundled_nets = is_new or state.schema_version >= BundledNet.SINCE
-    is_open = can_use_bundled_nets and not has_own_net and not _has_chosen_games(stored)
+    is_open = not has_own_net and not _has_chosen_games(stored)
     defaults = {
         key: value
         for key, value in _list_missing_profile_values(loaded).items()
@@ -68,9 +65,6 @@ def add_budget_profile(loaded: LoadedSettings, state: ClusterState) -> LoadedSet
 def predict_games_at_start(loaded: LoadedSettings, state: ClusterState, folder: NodeFolder) -> PredictedGames:
     """Predict the games after a node has started with these settings, by the rules of p2p/node/settings_sync.py."""
     values = settings_patch.explicitly_set_values(loaded.settings)
-    if state.members:
-        deferred = find_values_newer_than_schema(values, state.schema_version)
-        values = {key: value for key, value in values.items() if key not in deferred}
     if state.settings is not None:
         node = loaded.settings.node.node_id
         try:
@@ -99,7 +93,7 @@ def plan_budget_profile(
     loaded: LoadedSettings, target: NodeTarget, status: Mapping[str, Any]
 ) -> ConfigChangeRequest | None:
     """Return the change with which a running cluster trains what a start with --budget would, if it needs one."""
-    if status.get("schema_version", 1) < BundledNet.SINCE or any(map(_reports_own_net, status["games"])):
+    if any(map(_reports_own_net, status["games"])):
         return None
 
     config = parse_response(ClusterConfig, call_node(target, "/config/cluster"))
@@ -131,7 +125,7 @@ def predict_games_at_node(values: Mapping[str, object], status: Mapping[str, Any
 
 
 def _reports_own_net(game: Mapping[str, Any]) -> bool:
-    """`_has_own_net` for a game in the status of any release."""
+    """`_has_own_net` for a game in the status of a running node."""
     champion = game.get("champion")
     has_only_bundled_net = champion is not None and champion["kind"] == "bundled" and game["nets"] == 1
     return game.get("phase") == "learning" and not has_only_bundled_net

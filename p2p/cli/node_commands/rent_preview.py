@@ -112,9 +112,7 @@ async def _check_accounts(preview: RentPreview, keys: Mapping[str, SecretToken])
         except TimeoutError:  # a long list takes minutes, so this does not show that the account is unusable
             typer.echo(f"warning: could not check your account at {name} within {OFFERS_S:g} s", err=True)
         else:
-            own_names = {machine.name for machine in preview.costs.machines}  # a node of 0.5.0 reports no prefix
-            unknown = [machine for machine in machines if machine.name not in own_names]
-            other_machines += list_other_machines(unknown, preview.costs.name_prefix)
+            other_machines += list_other_machines(machines, preview.costs.name_prefix)
     return errors if len(errors) == len(providers) else [], other_machines
 
 
@@ -153,8 +151,6 @@ def preview_running_node(
     _print_plan_notes(loaded, rental.plan, dollars)
 
     blockers = list(_find_running_node_blockers(costs, rental, str(node_settings["node.node_id"])))
-    if dollars is not None and costs.providers is None:
-        blockers.append("the node's release does not support --budget; upgrade it, or use a plan file")
     if status.get("halt"):
         blockers.append(HALTED)
     games = rent_games.predict_games_at_node(node_settings, status)

@@ -8,7 +8,6 @@ import asyncio
 import logging
 import sys
 from collections.abc import Mapping
-from http import HTTPStatus
 
 from aiohttp import web
 from pydantic import ValidationError
@@ -20,7 +19,6 @@ from managers.rental.proof.records import (
     StepResult,
     failed,
     passed,
-    skipped,
 )
 from managers.runtime.child_processes import run_child_async
 from managers.runtime.every import every
@@ -29,7 +27,7 @@ from managers.runtime.service import Beat, Service
 from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
 from p2p.rental.launch_spec import LOST_MINUTES
 from p2p.rental.own_machine import self_destruct
-from p2p.transport.client.signed_calls import CallError, CallRefusedError
+from p2p.transport.client.signed_calls import CallError
 from p2p.transport.server.error_responses import RequestError, parse_request_body
 from p2p.transport.server.json_io import json_response
 
@@ -49,10 +47,6 @@ async def request_machine_check(calls: SignedRequestSender, node: str, step: Pro
     try:
         content = await calls.request(node, "POST", PATH, body, timeout_s=CALL_S, bytes_max=BYTES_MAX)
         result = MachineCheckResponse.model_validate_json(content, extra="ignore").result
-    except CallRefusedError as error:
-        if error.status == HTTPStatus.NOT_FOUND:
-            return skipped(step, f"{node} runs an older release of RingRift, which does not have this check")
-        raise
     except ValidationError as error:
         raise CallError(node, "its response is not the result of a check") from error
     if result is None:

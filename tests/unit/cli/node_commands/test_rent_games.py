@@ -103,13 +103,6 @@ def test_a_value_of_the_last_start_is_not_predicted_to_apply_again(rent, stopped
     assert read_games(rent, "--budget 50 --data-dir data", {"games": [SQUARE]})[0] == [HEX]
 
 
-def test_a_cluster_that_cannot_use_the_bundled_nets_before_its_upgrade_is_finalized_is_left_alone(
-    rent, stopped_cluster
-):
-    stopped_cluster.state = stopped_cluster.state.model_copy(update={"form": "ringrift.state/2"})
-    assert read_games(rent) == ([HEX], [HEX])
-
-
 # ---- a node is running ----
 
 
@@ -119,7 +112,7 @@ def respond_as_cluster(node, values, **game):
     config = {"revision": 4, "writable": True, "reason": "", "settings": settings, "local": {}, "ignored": []}
     node.responses["GET /config/cluster"] = config
     node.responses["GET /config"]["settings"] |= {"games": [HEX], **values}
-    node.responses["GET /status"] = {"games": [{"game": HEX, **game}], "schema_version": 3}
+    node.responses["GET /status"] = {"games": [{"game": HEX, **game}]}
     node.responses["POST /admin/config"] = {}
 
 

@@ -87,7 +87,6 @@ def test_a_budget_is_added_to_past_spending_and_replaces_that_of_the_file(rent, 
 
 
 def test_a_file_without_a_plan_changes_nothing(rent, running):
-    running.responses["GET /costs"] = COSTS.model_copy(update={"providers": None})
     notes = rent(settings={"node.advertise": "127.0.0.1:1"}).stderr
     assert running.bodies == {}
     assert "which the file does not mention" in notes
@@ -99,7 +98,6 @@ def test_a_file_without_a_plan_changes_nothing(rent, running):
     ("changes", "blocker"),
     [
         ({"node": "b"}, "b rents the machines"),
-        ({"providers": None}, "does not support"),
         ({"providers": ("runpod",)}, "no API key"),
     ],
 )

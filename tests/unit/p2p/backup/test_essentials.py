@@ -6,9 +6,9 @@ import pytest
 
 from managers.rental.ledger_storage import read_ledger, write_ledger
 from managers.rental.spending_history import SpendingHistory, write_spending
-from managers.state.commands import FinalizeUpgrade, ReportSelfplayCount
+from managers.state.commands import ReportSelfplayCount
 from p2p.backup.verify import verify_backup
-from p2p.backup.writer import IncompleteBackupError, write_backup
+from p2p.backup.writer import IncompleteBackupError
 from p2p.cli.commands import backup
 from p2p.exchange.audits.blocklist import GuestGameBlocklist
 from ringrift_core.evaluation.matches.match_file import read_rating_exclusions, write_rating_exclusions
@@ -74,9 +74,7 @@ def test_a_restore_charges_and_ends_the_machines_that_were_running(cluster, hour
     assert ledger.end_all_at
 
 
-@pytest.mark.parametrize("schema", [1, 2, 3])
-def test_an_outdated_ledger_fails_the_backup_and_never_replaces_a_newer_one(tmp_path, schema):
-    cluster = StoredCluster(tmp_path, schema)
+def test_an_outdated_ledger_fails_the_backup_and_never_replaces_a_newer_one(cluster):
     cluster.rent()
     write_ledger(cluster.folders["b"].rental, cluster.ledger)
     cluster.rent()
@@ -90,7 +88,7 @@ def test_an_outdated_ledger_fails_the_backup_and_never_replaces_a_newer_one(tmp_
     assert len(read_ledger(cluster.restore()[0].rental).rentals) == 2
 
 
-def test_a_backup_of_an_earlier_release_restores_the_total_of_its_spending_history(cluster):
+def test_a_backup_without_records_restores_the_total_of_its_spending_history(cluster):
     write_spending(cluster.folders["a"], SpendingHistory().record(CLUSTER_ID[:8], 6.88, cluster.now))
     cluster.back_up()
     for name in ("records.json", "inventory.json"):
@@ -99,9 +97,7 @@ def test_a_backup_of_an_earlier_release_restores_the_total_of_its_spending_histo
     assert read_ledger(cluster.root / "new/data/rental.json").spent_dollars == 6.88
 
 
-@pytest.mark.parametrize("schema", [2, 3])
-def test_games_that_were_withdrawn_after_their_backup_are_not_restored(tmp_path, schema):
-    cluster = StoredCluster(tmp_path, schema)
+def test_games_that_were_withdrawn_after_their_backup_are_not_restored(cluster):
     honest = cluster.receive_shard(HONEST)
     cluster.receive_shard(LIAR)
     cluster.join(LIAR)
@@ -133,26 +129,3 @@ def test_faulty_records_fail_the_verification_and_bring_nothing_back(cluster, fa
     folder, _ = cluster.restore()
     assert not shard_stems(folder)
     assert read_ledger(folder.rental).end_all_at
-
-
-@pytest.mark.parametrize("schema", [1, 2])
-def test_the_last_backup_before_a_finalization_is_kept_without_its_budget_or_withdrawn_games(tmp_path, schema):
-    cluster = StoredCluster(tmp_path, schema)
-    cluster.receive_shard(LIAR)
-    cluster.back_up()
-    outdated = cluster.state
-    snapshot = (cluster.drive / "state.json").read_bytes()
-    cluster.do(FinalizeUpgrade(schema_version=3))
-    cluster.withdraw(LIAR)
-    cluster.rent()
-    cluster.charge(3600)
-    cluster.back_up()
-    write_backup(cluster.folders["b"], outdated, cluster.drive, cluster.advance(1))
-    assert cluster.restore()[1].schema_version == 3
-    archive = f"previous/{CLUSTER_ID}-schema{schema}"
-    assert (cluster.drive / archive / "state.json").read_bytes() == snapshot
-    assert verify_backup(cluster.drive / archive).problems == ()
-    folder, state = cluster.restore(archive)
-    assert state.schema_version == schema
-    assert read_ledger(folder.rental).spent_dollars >= 1
-    assert not shard_stems(folder)

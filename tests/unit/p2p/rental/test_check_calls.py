@@ -22,10 +22,9 @@ def request_check(response):
     return asyncio.run(check_calls.request_machine_check(calls, "guest.1", ProofStep.GPU))
 
 
-def test_only_a_release_without_the_route_skips_a_check():
+def test_a_refusal_is_not_the_result_of_a_check():
     assert request_check(b"{}") is None
-    assert request_check(CallRefusedError("guest.1", 404, "not_found", "", {})).outcome == "skipped"
-    for response in (CallRefusedError("guest.1", 500, "internal", "", {}), b"nonsense"):
+    for response in (CallRefusedError("guest.1", 404, "not_found", "", {}), b"nonsense"):
         with pytest.raises(CallError):
             request_check(response)
 

@@ -7,7 +7,7 @@ import pytest
 
 from managers.rental.cluster_view import ClusterView, RentedNodeActivity
 from managers.rental.ledger import Ledger, RentalEndCause, RentalPhase, machine_node_name
-from managers.rental.proof.records import ProofStep, failed, passed, skipped
+from managers.rental.proof.records import ProofStep, failed, passed
 from managers.rental.provider import MachineLaunchSpec
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.tasks import GauntletTask
@@ -100,8 +100,6 @@ class Rehearsal(OfflineClusterStub):
                 account.market.stop(machine.machine_id)
             case "refused":
                 return failed(step, "status 403")
-            case "old release":
-                return skipped(step, "")
         return passed(step, "accepted")
 
     def run(self, minutes, until=lambda: False):
@@ -235,9 +233,8 @@ def test_steps_that_do_not_apply_are_skipped():
     cluster = Rehearsal(gpus=0)
     cluster.job_node = "owner"
     cluster.plays_gauntlets = False
-    cluster.shutdown["vast"] = "old release"
     cluster.assert_growth()
-    assert cluster.outcomes == dict.fromkeys(ProofStep, "skipped") | {"join": "passed"}
+    assert cluster.outcomes == dict.fromkeys(ProofStep, "skipped") | {"join": "passed", "shutdown": "passed"}
 
 
 def test_a_single_machine_is_replaced_after_its_shutdown():
