@@ -4,18 +4,17 @@
 #
 # All files are in /workspace/ringrift, which outlives a stop only at Vast.ai. The node finds its outer address and port,
 # which change with each start, in the variables of the provider. A machine on which no node stays up costs money for
-# nothing. The start script's watchdog ends it; without one, this script does so after RENTAL_LOST_MINUTES.
+# nothing. The start script's watchdog ends it.
 set -uf
 
 usage() {
     cat <<'END'
-usage: vast.sh | runpod.sh | node.sh
+usage: node.sh
 
 Installs RingRift in /workspace/ringrift and runs a node there. The start script of a rented machine calls it.
 
   RENTAL_TOKEN          a token of `ringrift-p2p tokens create`, for the first start
   RENTAL_OPTIONS        more options of ringrift-p2p
-  RENTAL_LOST_MINUTES   after so many minutes without a running node the machine is ended (30)
 END
 }
 
@@ -27,7 +26,6 @@ esac
 
 home=/workspace/ringrift
 source=$(CDPATH='' cd -- "$(dirname -- "$0")/../.." && pwd)
-settled_s=600 # a node that has run for so long is well
 PATH=$home/programs/bin:$PATH
 RINGRIFT_CACHE_DIR=$home/cache # compiled rules
 export PATH RINGRIFT_CACHE_DIR
@@ -40,11 +38,6 @@ unset RUNPOD_API_KEY CONTAINER_API_KEY
 mkdir -p "$home"
 exec 9> "$home/lock"
 flock --nonblock 9 || { echo "a node is already running here"; exit 0; }
-
-uptime_s() {
-    read -r up _ < /proc/uptime
-    echo "${up%%.*}"
-}
 
 # SSH logins have none of the container's variables; keys and tokens stay out of this file, which all users can read
 show_to_logins() {
@@ -81,7 +74,6 @@ stops=
 trap 'stops=yes; [ -z "$node" ] || kill -TERM "$node"' TERM INT
 
 run() {
-    began_s=$(uptime_s)
     # shellcheck disable=SC2086 # several options
     ringrift-p2p --data-dir "$home/data" --host 0.0.0.0 --admin-token-file "$home/admin.token" --spot \
         ${RENTAL_OPTIONS:-} &
@@ -92,7 +84,6 @@ run() {
     [ "$stops" ] || echo "the node has ended with exit code $code"
     while kill -0 "$node" 2> /dev/null; do wait "$node"; done # a signal ends a wait, not the node
     node=
-    [ $(($(uptime_s) - began_s)) -lt "$settled_s" ] || well_s=$(uptime_s)
 }
 
 show_to_logins
@@ -100,12 +91,7 @@ show_to_logins
 if command -v nvidia-smi > /dev/null || [ -e /dev/nvidiactl ]; then
     sh "$source/deploy/bootstrap/compiler.sh" install python3 9>&- &
 fi
-well_s=$(uptime_s)
 while [ -z "$stops" ]; do
     install && step "installed the package" && join && run
-    if [ -z "${RENTAL_DEADLINE_FILE:-}" ] && [ $(($(uptime_s) - well_s)) -ge $((60 * ${RENTAL_LOST_MINUTES:-30})) ]; then
-        echo "the node keeps failing: shutting down this machine"
-        env | python3 "$source/p2p/rental/own_machine.py"
-    fi
     [ "$stops" ] || { sleep 15 & wait $!; }
 done

@@ -3,6 +3,7 @@
 from managers.rental.deadlines import JOINED_PHASES, current_deadline, next_deadline, shutdown_margin_s
 from managers.rental.ledger import Ledger, Rental, RentalPhase
 from managers.rental.ledger_updates import with_phase
+from managers.rental.typed_replace import replace
 from ringrift_core.config.rental_section import RentalSettings
 
 LAG_SHARE = 0.1  # a stop time may lag behind the deadline by this share of the remaining time
@@ -54,12 +55,14 @@ def shutdowns_to_postpone(ledger: Ledger, settings: RentalSettings) -> list[tupl
 
 def record_destroy_call(ledger: Ledger, rental: Rental, now: float) -> Ledger:
     """Record that a machine's destruction was requested."""
-    return _update_rental(ledger, rental.name, {"called_at": now})
+    present = ledger.rentals.get(rental.name)  # it may have left the ledger during the call
+    return ledger if present is None else ledger.with_rentals(replace(present, called_at=now))
 
 
 def record_scheduled_shutdown(ledger: Ledger, rental: Rental, until: float) -> Ledger:
     """Record when the provider will terminate a machine."""
-    return _update_rental(ledger, rental.name, {"kept_until": until})
+    present = ledger.rentals.get(rental.name)
+    return ledger if present is None else ledger.with_rentals(replace(present, kept_until=until))
 
 
 def mark_drained(ledger: Ledger, rental: Rental, now: float) -> Ledger:
@@ -83,9 +86,3 @@ def _ending_machines(ledger: Ledger) -> list[Rental]:
     self_ending = {proof.shutdown_machine for proof in ledger.proofs.values()}
     ending = (rental for rental in ledger.rentals.values() if rental.phase is RentalPhase.ENDING)
     return [rental for rental in ending if rental.machine_id and rental.name not in self_ending]
-
-
-def _update_rental(ledger: Ledger, name: str, changes: dict[str, float]) -> Ledger:
-    """Change the fields of a rental. Do nothing if it has left the ledger in the meantime."""
-    present = ledger.rentals.get(name)
-    return ledger if present is None else ledger.with_rentals(present.model_copy(update=changes))

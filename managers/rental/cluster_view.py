@@ -45,7 +45,6 @@ class ClusterView:
 
     nodes: Mapping[str, RentedNodeActivity] = field(default_factory=dict)  # by name
     work: str = ""  # what more machines would do; "": nothing
-    elo: float = 0.0  # the sum of all champions' Elo above the heuristic
     join_problem: str = ""  # why a new machine could not join; "": nothing is known to prevent it
     uses_tunnels: bool = False  # new machines cannot call the cluster, so the renter has to call them
     useful_machines: int | None = None  # rented machines that the cluster can use; None: any number
@@ -56,6 +55,6 @@ class ClusterView:
     net_sizes: Mapping[str, str] = field(default_factory=dict)  # the size of each game's current net
     progress: Mapping[str, GameProgress] | None = None  # by active game; None if `rental.follow_gains` is off
     settings_revision: int = 0
-    paused_games: tuple[str, ...] | None = None  # `ClusterState.rental_paused_games`; None before schema 3
-    final_tests_at: float | None = None  # `ClusterState.final_tests_at`; None before schema 4
+    paused_games: tuple[str, ...] = ()  # `ClusterState.rental_paused_games`
+    final_tests_at: float = 0.0  # `ClusterState.final_tests_at`
     trained_elo: float = 0.0  # the sum of the champions' Elo above the bundled and other supplied nets

@@ -20,6 +20,7 @@ from managers.rental.limits import budget_runway_s
 from managers.rental.offer_ranking import MatchedOffer
 from managers.rental.plan_edits import ALLOWANCE_DOLLARS_MAX, grant_allowance
 from managers.rental.proof.records import ProviderProof
+from managers.rental.typed_replace import replace
 from managers.state.records.base import Count, Elo, Name, StateRecord, Text, Time
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan
 from ringrift_core.errors import PreconditionError
@@ -149,9 +150,9 @@ def apply_budget_request(
     changes = {name: value for name, value in request if name in RentalPlan.model_fields and value is not None}
     plan = RentalPlan.model_validate({**dict(ledger.plan), **changes})
     if request.end_all:
-        return ledger.model_copy(update={"plan": plan, "end_all_at": now})
-    ledger = ledger.model_copy(update={"plan": plan, "end_all_at": 0.0}).with_renting_resumed()
-    return ledger.model_copy(update={"is_trial": True, "proofs": {}}) if request.trial else ledger
+        return replace(ledger, plan=plan, end_all_at=now)
+    ledger = replace(ledger, plan=plan, end_all_at=0.0).with_renting_resumed()
+    return replace(ledger, is_trial=True, proofs={}) if request.trial else ledger
 
 
 def build_cost_report(
@@ -217,7 +218,7 @@ def build_stored_cost_report(ledger: Ledger, now: float = 0.0) -> CostReport:
     """Summarize the ledger of a node that is not running, with an estimate of what it has missed until `now`."""
     current = estimate_current_costs(ledger, now, has_renter=False)
     costs = build_cost_report(current, "", (), current.charged_at, nothing_left=False)
-    return costs.model_copy(update={"stored_at": ledger.updated_at})
+    return replace(costs, stored_at=ledger.updated_at)
 
 
 def explain_rental_end(costs: CostReport) -> str | None:

@@ -12,6 +12,7 @@ from managers.rental.ledger import HOUR_S, Ledger, Rental, RentalPhase
 from managers.rental.ledger_updates import with_phase
 from managers.rental.limits import ALIVE, MINUTE_S, budget_runway_s, first_lifetime_s, order_runway_s
 from managers.rental.provider import MachineStatus
+from managers.rental.typed_replace import replace
 from managers.state.records.base import StateRecord
 from ringrift_core.config.rental_section import RentalSettings
 
@@ -68,7 +69,7 @@ def postpone_deadlines(ledger: Ledger, deadline: float, now: float) -> Ledger:
     """Postpone the deadline of each machine that was just heard, if its provider has just accepted the API key."""
     deadline = limit_renewal(ledger, deadline)
     renewed = (
-        rental.model_copy(update={"deadline": deadline})
+        replace(rental, deadline=deadline)
         for rental in ledger.rentals.values()
         if rental.phase in JOINED_PHASES
         and rental.heard_at == now
@@ -101,7 +102,7 @@ def release_expired(ledger: Ledger, now: float, pause_s: float) -> Ledger:
 
 
 def assume_deadlines(ledger: Ledger, settings: RentalSettings, renewed_at: float = 0.0) -> Ledger:
-    """Assume the latest possible deadline where it is unknown, as for adopted machines and those of earlier releases.
+    """Assume the latest possible deadline where it is unknown, as for adopted machines.
 
     Another node was still renting at `renewed_at`. If this copy of its ledger is older, all deadlines are unknown.
     """
@@ -112,7 +113,7 @@ def assume_deadlines(ledger: Ledger, settings: RentalSettings, renewed_at: float
         deadline = first_deadline(settings, max(watched_at, rental.planned_at))
         if rental.heard_at:
             deadline = watched_at + MINUTE_S * settings.lost_minutes + shutdown_margin_s(settings)
-        return rental.model_copy(update={"deadline": deadline})
+        return replace(rental, deadline=deadline)
 
     unknown = (rental for rental in ledger.rentals.values() if rental.deadline is None or is_outdated)
     return ledger.with_rentals(*map(assume, unknown))

@@ -8,6 +8,7 @@ from math import inf
 
 from managers.rental.cluster_view import ClusterView, GameProgress
 from managers.rental.ledger import HOUR_S, GainTracking, Ledger, RentalEndCause
+from managers.rental.typed_replace import replace
 
 FIRST_MACHINES = 2  # one trains while the other plays, and each can test the other's nets
 FIRST_GAIN_H = 10
@@ -34,7 +35,7 @@ def follow_gains(ledger: Ledger, cluster: ClusterView, now: float) -> Ledger:
     """Update the allowed machines and the paused games. End renting if no game is worth more money."""
     games = cluster.progress
     if games is None:
-        return ledger.model_copy(update={"gains": None})
+        return replace(ledger, gains=None)
     has_begun = ledger.gains is not None or ledger.rentals
     if ledger.end is not None or ledger.end_all_at or not has_begun:
         return ledger
@@ -53,8 +54,8 @@ def follow_gains(ledger: Ledger, cluster: ClusterView, now: float) -> Ledger:
     # A stalled game may still recover, so it gives up its machines only to a game that is gaining.
     paused = failing | stalled if gaining_count and games.keys() - failing - stalled else failing
     machines = max(FIRST_MACHINES, MACHINES_PER_GAME * gaining_count)
-    tracking = tracking.model_copy(update={"machines": machines, "paused_games": tuple(sorted(paused))})
-    ledger = ledger.model_copy(update={"gains": tracking})
+    tracking = replace(tracking, machines=machines, paused_games=tuple(sorted(paused)))
+    ledger = replace(ledger, gains=tracking)
 
     if not ledger.rentals:
         return ledger
@@ -81,7 +82,7 @@ def hourly_dollars_max(ledger: Ledger, machines: int) -> float:
 
 def needs_final_tests(ledger: Ledger, cluster: ClusterView, now: float) -> bool:
     """Whether the newest nets should be tested now, because renting may soon end for lack of money or of gains."""
-    if cluster.final_tests_at is None or now < cluster.final_tests_at + FINAL_TESTS_S or not ledger.rentals:
+    if now < cluster.final_tests_at + FINAL_TESTS_S or not ledger.rentals:
         return False
     spent_dollars = ledger.spent_dollars - (0.0 if ledger.allowance is None else ledger.allowance.spent_before)
     if ledger.unspent_dollars <= FINAL_TESTS_SHARE * spent_dollars:
@@ -121,11 +122,10 @@ def _record_gains(
     gained_at = {game: at for game, at in tracking.gained_at.items() if at <= tracking.since}
     gained_at |= {game: progress.gained_at for game, progress in games.items() if progress.gained_at > tracking.since}
     renewed_at = max([tracking.since, *gained_at.values()])
-    changes: dict[str, object] = {"gained_at": gained_at, "renewed_at": renewed_at}
     if renewed_at > tracking.renewed_at:
-        changes["renewed_dollars"] = ledger.spent_dollars
-        changes["unwatched_s"] = min(tracking.unwatched_s, max(0.0, now - renewed_at))
-    return tracking.model_copy(update=changes)
+        unwatched_s = min(tracking.unwatched_s, max(0.0, now - renewed_at))
+        tracking = replace(tracking, renewed_dollars=ledger.spent_dollars, unwatched_s=unwatched_s)
+    return replace(tracking, gained_at=gained_at, renewed_at=renewed_at)
 
 
 def _find_deadline(tracking: GainTracking) -> float:

@@ -10,18 +10,17 @@ when its provider's listings have confirmed that the machine is gone. What chang
 from enum import StrEnum
 from typing import Annotated
 
-from pydantic import Field, field_validator
+from pydantic import Field, model_validator
 
 from managers.rental.proof.records import ProviderProof
 from managers.rental.provider import MachineStatus
 from managers.rental.traffic_costs import TrafficCostMeter
+from managers.rental.typed_replace import replace
+from managers.state.migrations.rental_ledger import migrate_ledger
 from managers.state.records.base import Count, Elo, Game, Name, StateRecord, Text, Time
 from ringrift_core.config.rental_section import RentalPlan
 
-FORMAT = "ringrift.rental/4"  # docs/formats/rental.md
-FORMAT_1 = "ringrift.rental/1"
-FORMAT_2 = "ringrift.rental/2"
-FORMAT_3 = "ringrift.rental/3"
+FORMAT = "ringrift.rental/5"  # docs/formats/rental.md
 MACHINE_PREFIX = "rr-"  # of the names of the machines that any cluster rents
 HOUR_S = 3600.0
 LISTING_S = 0.3  # time that each machine adds to a listing: Vast.ai allows a page of 25 every 5.5 s
@@ -248,8 +247,6 @@ class Ledger(StateRecord):
     charged_at: Time = 0.0  # costs have been counted up to this time
     # Statistics of machines that are gone, by kind.
     past_kinds: dict[str, MachineTypeStats] = Field(default_factory=dict)
-    elo_before: Elo | None = None  # `ClusterView.elo` when the first machine was rented
-    elo: Elo = 0.0  # the latest `ClusterView.elo`
     bad_hosts: dict[str, BadHost] = Field(default_factory=dict)  # by provider and host
     accounts: dict[str, AccountStatus] = Field(default_factory=dict)  # by provider
     failed_starts: Count = 0  # failed starts since a machine last joined
@@ -276,11 +273,13 @@ class Ledger(StateRecord):
     estimated_until: Time = 0.0  # the end of the latest time whose cost is an estimate
     failure_reports: tuple[FailureReport, ...] = ()  # since the latest `rent --budget`, the oldest first
 
-    @field_validator("form")
+    @model_validator(mode="before")
     @classmethod
-    def _migrate_format(cls, version: str) -> str:
-        """Accept earlier versions. Later ones only add fields, and the next listing supplies the traffic prices."""
-        return FORMAT if version in {FORMAT_1, FORMAT_2, FORMAT_3} else version
+    def _migrate(cls, fields: object) -> object:
+        try:
+            return migrate_ledger(fields) if isinstance(fields, dict) else fields
+        except (KeyError, TypeError, AttributeError) as error:  # pydantic reports only a ValueError as invalid input
+            raise ValueError(f"a field is missing or has the wrong type: {error}") from error
 
     @property
     def updated_at(self) -> float:
@@ -371,7 +370,7 @@ class Ledger(StateRecord):
 
     def with_end(self, cause: RentalEndCause, reason: str, now: float) -> "Ledger":
         """Return a copy in which renting has ended. If it has ended already, the first reason is kept."""
-        return self.model_copy(update={"end": self.end or RentalEnd(cause=cause, reason=reason, at=now)})
+        return replace(self, end=self.end or RentalEnd(cause=cause, reason=reason, at=now))
 
     def with_renting_resumed(self) -> "Ledger":
         """Return a copy in which renting continues after it has ended by itself. `end_all_at` is left as it is."""
@@ -381,21 +380,25 @@ class Ledger(StateRecord):
             for provider, proof in self.proofs.items()
             if proof.has_passed or (proof.pending_steps and self.end is None)
         }
-        ledger = self.model_copy(update={"proofs": proofs, "is_trial": False})
+        ledger = replace(self, proofs=proofs, is_trial=False)
         gains = self.gains if self.end is None and self.rentals else None
-        return ledger.model_copy(update={"end": None, "gains": gains, "is_closed": False, "exhausted_budget": 0.0})
+        return replace(ledger, end=None, gains=gains, is_closed=False, exhausted_budget=0.0)
 
     def with_rentals(self, *rentals: Rental) -> "Ledger":
         """Return a copy with these rentals added or replaced."""
-        return self.model_copy(update={"rentals": {**self.rentals, **{rental.name: rental for rental in rentals}}})
+        return replace(self, rentals={**self.rentals, **{rental.name: rental for rental in rentals}})
+
+    def with_account(self, provider: str, account: AccountStatus) -> "Ledger":
+        """Return a copy with the status of an account added or replaced."""
+        return replace(self, accounts={**self.accounts, provider: account})
 
     def with_tunnel(self, machine: str, tunnel: Tunnel) -> "Ledger":
         """Return a copy with a machine's tunnel added or replaced."""
-        return self.with_rentals(self.rentals[machine].model_copy(update={"tunnel": tunnel}))
+        return self.with_rentals(replace(self.rentals[machine], tunnel=tunnel))
 
     def with_proof(self, provider: str, proof: ProviderProof) -> "Ledger":
         """Return a copy with a provider's proof added or replaced."""
-        return self.model_copy(update={"proofs": {**self.proofs, provider: proof}})
+        return replace(self, proofs={**self.proofs, provider: proof})
 
     def with_rentals_closed(self, rental: Rental, *others: Rental) -> "Ledger":
         """Return a copy without these rentals. Their costs and games move to the totals of past machines."""
@@ -406,11 +409,11 @@ class Ledger(StateRecord):
             rentals.pop(gone.name, None)
             if gone.machine_id:
                 kinds[gone.kind] = kinds.get(gone.kind, MachineTypeStats()).plus_rental(gone, self.charged_at)
-        changes = {
-            "rentals": rentals,
-            "past_dollars": self.past_dollars + sum(gone.dollars for gone in ended),
-            "past_traffic_dollars": self.past_traffic_dollars + sum(gone.traffic_dollars for gone in ended),
-            "past_estimated_dollars": self.past_estimated_dollars + sum(gone.estimated_dollars for gone in ended),
-            "past_kinds": kinds,
-        }
-        return self.model_copy(update=changes)
+        return replace(
+            self,
+            rentals=rentals,
+            past_dollars=self.past_dollars + sum(gone.dollars for gone in ended),
+            past_traffic_dollars=self.past_traffic_dollars + sum(gone.traffic_dollars for gone in ended),
+            past_estimated_dollars=self.past_estimated_dollars + sum(gone.estimated_dollars for gone in ended),
+            past_kinds=kinds,
+        )

@@ -17,6 +17,7 @@ from managers.rental.ledger import HOUR_S, MACHINE_PREFIX, AccountStatus, BadHos
 from managers.rental.plan_edits import apply_plan_at_start
 from managers.rental.provider import SSH_PORT, ListedMachine, MachineOffer, MachineStatus
 from managers.rental.traffic_costs import FREE, TrafficCostMeter
+from managers.rental.typed_replace import replace
 from managers.state.printable_line import one_line
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan
 
@@ -65,7 +66,7 @@ def record_order_accepted(ledger: Ledger, name: str, machine_id: str, now: float
     if rental.phase is not RentalPhase.PLANNED:  # a listing has already shown the machine
         return ledger
     starting = with_phase(rental, RentalPhase.STARTING, now)
-    return ledger.with_rentals(starting.model_copy(update={"machine_id": machine_id}))
+    return ledger.with_rentals(replace(starting, machine_id=machine_id))
 
 
 def record_order_refused(ledger: Ledger, name: str, now: float, closed: str = "") -> Ledger:
@@ -74,10 +75,9 @@ def record_order_refused(ledger: Ledger, name: str, now: float, closed: str = ""
     if rental.phase is not RentalPhase.PLANNED:  # a listing has shown the machine despite the refusal
         return ledger
     if closed:
-        account = ledger.account_status(rental.provider).model_copy(update={"closed_at": now, "closed": closed})
-        ledger = ledger.model_copy(update={"accounts": {**ledger.accounts, rental.provider: account}})
-    no_costs = {"dollars": 0.0, "traffic_dollars": 0.0, "estimated_dollars": 0.0}
-    return ledger.with_rentals_closed(rental.model_copy(update=no_costs))
+        account = replace(ledger.account_status(rental.provider), closed_at=now, closed=closed)
+        ledger = ledger.with_account(rental.provider, account)
+    return ledger.with_rentals_closed(replace(rental, dollars=0.0, traffic_dollars=0.0, estimated_dollars=0.0))
 
 
 def record_order_unconfirmed(ledger: Ledger, name: str, now: float) -> Ledger:
@@ -101,7 +101,7 @@ def take_over_ledger(ledger: Ledger, grant: RenterRoleGrant, plan: RentalPlan, n
     if plan.budget_dollars > 0 or ledger.node == grant.node:
         ledger = apply_plan_at_start(ledger, plan)
     trusted_from = now if is_latest else now + lag_s
-    return ledger.model_copy(update={"node": grant.node, "grant": grant.seq, "trusted_from": trusted_from})
+    return replace(ledger, node=grant.node, grant=grant.seq, trusted_from=trusted_from)
 
 
 def reconcile_with_listing(
@@ -123,9 +123,9 @@ def reconcile_with_listing(
         rental = rental or _adopt_unknown_machine(rentals, machine, requested_at)
         if ssh_address := machine.addresses.get(SSH_PORT):
             tunnel = rental.tunnel or Tunnel(node=ledger.node)
-            rental = rental.model_copy(update={"tunnel": tunnel.model_copy(update={"address": one_line(ssh_address)})})
+            rental = replace(rental, tunnel=replace(tunnel, address=one_line(ssh_address)))
         rentals[rental.name] = _mark_listed(rental, machine, requested_at)
-    ledger = ledger.model_copy(update={"rentals": rentals})
+    ledger = replace(ledger, rentals=rentals)
 
     # Note which rentals the listing lacks.
     listed_ids = {machine.machine_id for machine in own_machines}
@@ -138,8 +138,8 @@ def reconcile_with_listing(
     account = ledger.account_status(provider)
     clean_since = 0.0 if own_machines else account.clean_since or requested_at
     others = list_other_machines(machines, ledger.name_prefix)
-    changes = {"listed_at": requested_at, "clean_since": clean_since, "trouble": "", "other_machines": others}
-    return ledger.model_copy(update={"accounts": {**ledger.accounts, provider: account.model_copy(update=changes)}})
+    account = replace(account, listed_at=requested_at, clean_since=clean_since, trouble="", other_machines=others)
+    return ledger.with_account(provider, account)
 
 
 def list_other_machines(machines: Sequence[ListedMachine], own_prefix: str | None) -> tuple[str, ...]:
@@ -156,15 +156,15 @@ def list_other_machines(machines: Sequence[ListedMachine], own_prefix: str | Non
 
 def record_listing_error(ledger: Ledger, provider: str, reason: str) -> Ledger:
     """Record that a provider's list could not be read. No machine changes, since this says nothing about them."""
-    account = ledger.account_status(provider).model_copy(update={"trouble": reason})
-    return ledger.model_copy(update={"accounts": {**ledger.accounts, provider: account}})
+    account = replace(ledger.account_status(provider), trouble=reason)
+    return ledger.with_account(provider, account)
 
 
 def record_tunnel_errors(ledger: Ledger, errors: Mapping[str, str]) -> Ledger:
     """Record why tunnels are down, by machine; "" for one that is open."""
     for machine, tunnel in ledger.tunnels.items():
         if errors.get(machine, tunnel.error) != tunnel.error:
-            ledger = ledger.with_tunnel(machine, tunnel.model_copy(update={"error": errors[machine]}))
+            ledger = ledger.with_tunnel(machine, replace(tunnel, error=errors[machine]))
     return ledger
 
 
@@ -187,20 +187,18 @@ def accrue_running_costs(ledger: Ledger, now: float, *, has_renter: bool = True)
             unwatched_s = now - since
             estimated_until = max(estimated_until, until)
             estimate = rental.estimated_dollars + charged.dollars - rental.dollars
-            charged = charged.model_copy(update={"estimated_dollars": max(0.0, estimate)})
+            charged = replace(charged, estimated_dollars=max(0.0, estimate))
         rentals[name] = charged
-    accrued = ledger.model_copy(update={"charged_at": now, "rentals": rentals, "estimated_until": estimated_until})
+    accrued = replace(ledger, charged_at=now, rentals=rentals, estimated_until=estimated_until)
     if ledger.gains is None or not unwatched_s:
         return accrued
-    gains = ledger.gains.model_copy(update={"unwatched_s": ledger.gains.unwatched_s + unwatched_s})
-    return accrued.model_copy(update={"gains": gains})
+    gains = replace(ledger.gains, unwatched_s=ledger.gains.unwatched_s + unwatched_s)
+    return replace(accrued, gains=gains)
 
 
 def estimate_current_costs(ledger: Ledger, now: float, *, has_renter: bool = True) -> Ledger:
     """Return the ledger to show people, charged up to `now`. Without a renter, all of that charge is an estimate."""
-    rentals = ledger.rentals.values()
-    has_deadlines = all(rental.deadline is not None for rental in rentals)  # those of earlier releases have none
-    return accrue_running_costs(ledger, now, has_renter=has_renter) if rentals and has_deadlines else ledger
+    return accrue_running_costs(ledger, now, has_renter=has_renter) if ledger.rentals else ledger
 
 
 def apply_traffic_costs(rental: Rental, meter: TrafficCostMeter, now: float) -> Rental:
@@ -208,21 +206,20 @@ def apply_traffic_costs(rental: Rental, meter: TrafficCostMeter, now: float) -> 
     if meter is rental.traffic:
         return rental
     correction = meter.dollars_until(now) - rental.traffic_dollars
-    return _add_costs(rental, 0.0, correction).model_copy(update={"traffic": meter})
+    return replace(_add_costs(rental, 0.0, correction), traffic=meter)
 
 
 def _add_costs(rental: Rental, machine_dollars: float, traffic_dollars: float) -> Rental:
-    changes = {  # rounding must not make a corrected sum negative
-        "dollars": max(0.0, rental.dollars + machine_dollars + traffic_dollars),
-        "traffic_dollars": max(0.0, rental.traffic_dollars + traffic_dollars),
-    }
-    return rental.model_copy(update=changes)
+    return replace(  # rounding must not make a corrected sum negative
+        rental,
+        dollars=max(0.0, rental.dollars + machine_dollars + traffic_dollars),
+        traffic_dollars=max(0.0, rental.traffic_dollars + traffic_dollars),
+    )
 
 
 def with_phase(rental: Rental, phase: RentalPhase, now: float, reason: str = "") -> Rental:
     """Begin a new phase of a rental. Only listings after this count as proof that its machine is gone."""
-    changes = {"phase": phase, "since": now, "why": reason, "may_return": False, "absent_at": 0.0}
-    return rental.model_copy(update=changes)
+    return replace(rental, phase=phase, since=now, why=reason, may_return=False, absent_at=0.0)
 
 
 def is_confirmed_gone(rental: Rental, account: AccountStatus, proof_s: float) -> bool:
@@ -232,8 +229,7 @@ def is_confirmed_gone(rental: Rental, account: AccountStatus, proof_s: float) ->
 
 def record_failed_start(ledger: Ledger, rental: Rental, now: float) -> Ledger:
     """Blame the host of a machine that did not start."""
-    changes = {"failed_starts": ledger.failed_starts + 1, "failed_at": now}
-    return penalize_hosts(ledger, [rental], now).model_copy(update=changes)
+    return replace(penalize_hosts(ledger, [rental], now), failed_starts=ledger.failed_starts + 1, failed_at=now)
 
 
 def penalize_hosts(ledger: Ledger, rentals: Sequence[Rental], now: float, failures: int = 1) -> Ledger:
@@ -243,7 +239,7 @@ def penalize_hosts(ledger: Ledger, rentals: Sequence[Rental], now: float, failur
     hosts = {name: host for name, host in ledger.bad_hosts.items() if now - host.at < FORGIVEN_S}
     for name in (host_key(rental.provider, rental.host) for rental in rentals if rental.host):
         hosts[name] = BadHost(failures=failures + (hosts[name].failures if name in hosts else 0), at=now)
-    return ledger.model_copy(update={"bad_hosts": hosts})
+    return replace(ledger, bad_hosts=hosts)
 
 
 def host_key(provider: str, host: str) -> str:
@@ -261,25 +257,25 @@ def _mark_listed(rental: Rental, machine: ListedMachine, at: float) -> Rental:
     if rental.phase in {RentalPhase.PLANNED, RentalPhase.REQUESTED}:
         rental = with_phase(rental, RentalPhase.STARTING, at)
     if machine.traffic_price not in (FREE, rental.traffic.price):
-        is_new = rental.traffic.price == FREE  # adopted, or from a ledger of version 1
+        is_new = rental.traffic.price == FREE  # the machine was adopted
         meter = TrafficCostMeter.start(machine.traffic_price, rental.planned_at) if is_new else rental.traffic
-        rental = apply_traffic_costs(rental, meter.model_copy(update={"price": machine.traffic_price}), at)
+        rental = apply_traffic_costs(rental, replace(meter, price=machine.traffic_price), at)
 
     # A machine is not charged after its deadline, or while it is ending and unlisted. If it is there, charge that gap.
     charged_until = max(rental.charged_until(at), rental.listed_at)
     if not rental.is_still_billed:
         charged_until = min(charged_until, rental.absent_at)
-    changes = {
-        "dollars": rental.dollars + max(0.0, at - charged_until) / HOUR_S * _billed_price(machine),
-        "estimated_dollars": 0.0 if machine.status is MachineStatus.RUNNING else rental.estimated_dollars,
-        "status_message": machine.status_message,
-        "machine_id": machine.machine_id,
-        "status": machine.status,
-        "listed": machine.dollars_per_hour,
-        "listed_at": at,
-        "absent_at": 0.0,
-    }
-    return rental.model_copy(update=changes)
+    return replace(
+        rental,
+        dollars=rental.dollars + max(0.0, at - charged_until) / HOUR_S * _billed_price(machine),
+        estimated_dollars=0.0 if machine.status is MachineStatus.RUNNING else rental.estimated_dollars,
+        status_message=machine.status_message,
+        machine_id=machine.machine_id,
+        status=machine.status,
+        listed=machine.dollars_per_hour,
+        listed_at=at,
+        absent_at=0.0,
+    )
 
 
 def _billed_price(machine: ListedMachine) -> float:
@@ -293,7 +289,7 @@ def _mark_unlisted(rental: Rental, at: float, lag_s: float) -> Rental:
     """Note that a machine is missing from a listing, unless it is too new to have been listed yet."""
     if rental.absent_at or (not rental.listed_at and at - rental.since < lag_s):
         return rental
-    return rental.model_copy(update={"absent_at": at})
+    return replace(rental, absent_at=at)
 
 
 def _adopt_unknown_machine(names: Collection[str], machine: ListedMachine, at: float) -> Rental:

@@ -10,6 +10,7 @@ from managers.rental.cluster_view import ClusterView
 from managers.rental.gain_tracking import count_allowed_machines, hourly_dollars_max
 from managers.rental.ledger import HOUR_S, STAYING, Ledger, Rental, RentalPhase
 from managers.rental.ledger_updates import record_failed_start, with_phase
+from managers.rental.typed_replace import replace
 from ringrift_core.config.rental_section import RentalSettings
 
 ENDING_PROOFS = 10  # the budget reserves this multiple of `proof_seconds` for destroying, since providers fail
@@ -32,7 +33,7 @@ def release_over_limits(ledger: Ledger, settings: RentalSettings, now: float) ->
 
     if left_s <= ending_s + MINUTE_S * settings.drain_minutes:
         if not surplus_machines(ledger):  # or else the money may be short only because of machines that leave anyway
-            ledger = ledger.model_copy(update={"exhausted_budget": ledger.plan.budget_dollars})
+            ledger = replace(ledger, exhausted_budget=ledger.plan.budget_dollars)
         if left_s <= ending_s:
             return _end_all_machines(ledger, now, "the budget is used up")
         staying = [rental for rental in ledger.rentals.values() if rental.phase in STAYING]
@@ -61,7 +62,7 @@ def release_unneeded(ledger: Ledger, cluster: ClusterView, now: float) -> Ledger
             kept_count = min(kept_count, cluster.useful_machines)
             reason = cluster.limit_reason
             surplus_since = None
-    ledger = ledger.model_copy(update={"surplus_since": surplus_since})
+    ledger = replace(ledger, surplus_since=surplus_since)
 
     # Keep the machines that are testing a net, then those that are training one, and then the joined and oldest ones.
     importance = {name: node.is_testing + node.is_busy for name, node in cluster.nodes.items()}

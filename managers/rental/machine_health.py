@@ -13,6 +13,7 @@ from managers.rental.ledger_updates import apply_traffic_costs, is_confirmed_gon
 from managers.rental.limits import ALIVE
 from managers.rental.offer_ranking import record_work
 from managers.rental.provider import MachineStatus
+from managers.rental.typed_replace import replace
 from ringrift_core.config.rental_section import RentalSettings
 
 SILENT_LAGS = 2  # a node whose machine may still run is given up after this multiple of `lag_seconds` of silence
@@ -55,9 +56,17 @@ def update_rental_phases(ledger: Ledger, cluster: ClusterView, settings: RentalS
 def extend_deadlines_after_pause(ledger: Ledger, pause_s: float, now: float) -> Ledger:
     """Extend the limits on starting, idling and draining by a time without polls, as when the owner slept."""
 
+    def extend(at: float) -> float:
+        return at + pause_s if 0 < at < now - pause_s else at
+
     def postpone(rental: Rental) -> Rental:
-        times = {name: getattr(rental, name) for name in ("since", "heard_at", "worked_at", "gpu_idle_since")}
-        return rental.model_copy(update={name: at + pause_s for name, at in times.items() if 0 < at < now - pause_s})
+        return replace(
+            rental,
+            since=extend(rental.since),
+            heard_at=extend(rental.heard_at),
+            worked_at=extend(rental.worked_at),
+            gpu_idle_since=extend(rental.gpu_idle_since),
+        )
 
     if pause_s <= 0:
         return ledger
@@ -65,26 +74,20 @@ def extend_deadlines_after_pause(ledger: Ledger, pause_s: float, now: float) -> 
 
 
 def _record_elo(ledger: Ledger, cluster: ClusterView) -> Ledger:
-    """Add up the Elo that is gained while machines are rented. Earlier releases read `elo` and `elo_before`."""
+    """Add up the Elo that is gained while machines are rented."""
     if not ledger.rentals:
-        return ledger.model_copy(update={"trained_elo": None})
+        return replace(ledger, trained_elo=None)
     gain = 0.0 if ledger.trained_elo is None else cluster.trained_elo - ledger.trained_elo
-    changes = {
-        "trained_elo": cluster.trained_elo,
-        "rented_elo": ledger.rented_elo + gain,
-        "elo": cluster.elo,
-        "elo_before": cluster.elo if ledger.elo_before is None else ledger.elo_before,
-    }
-    return ledger.model_copy(update=changes)
+    return replace(ledger, trained_elo=cluster.trained_elo, rented_elo=ledger.rented_elo + gain)
 
 
 def _record_unproductive(ledger: Ledger, running: Sequence[Rental], faulty: int, now: float) -> Ledger:
     """Count machines that are released as faulty, or as idle although there was work, until one does something."""
     if any(rental.worked_at == now and not rental.gpu_idle_since for rental in running):
-        return ledger.model_copy(update={"useless": 0})
+        return replace(ledger, useless=0)
     leaving = (rental for rental in running if rental.phase is RentalPhase.DRAINING and not rental.may_return)
     count = faulty + sum(ledger.rentals[rental.name].phase is RentalPhase.JOINED for rental in leaving)
-    return ledger.model_copy(update={"useless": ledger.useless + count, "failed_at": now}) if count else ledger
+    return replace(ledger, useless=ledger.useless + count, failed_at=now) if count else ledger
 
 
 def _record_failed_starts(ledger: Ledger, starting: Sequence[Rental], now: float) -> Ledger:
@@ -94,8 +97,9 @@ def _record_failed_starts(ledger: Ledger, starting: Sequence[Rental], now: float
     latest = max(joined, default=0.0)
     count = sum(rental.planned_at >= latest for rental in failed)
     earlier = 0 if any(rental.phase is RentalPhase.JOINED for rental in starting) else ledger.failed_starts
-    changes = {"failed_starts": earlier + count, "failed_at": now if count else ledger.failed_at}
-    return penalize_hosts(ledger, failed, now).model_copy(update=changes)
+    return replace(
+        penalize_hosts(ledger, failed, now), failed_starts=earlier + count, failed_at=now if count else ledger.failed_at
+    )
 
 
 def _apply_node_activity(rental: Rental, node: RentedNodeActivity | None, now: float) -> Rental:
@@ -104,12 +108,13 @@ def _apply_node_activity(rental: Rental, node: RentedNodeActivity | None, now: f
     if node.traffic is not None:
         rental = apply_traffic_costs(rental, rental.traffic.record(node.traffic), now)
     is_working = node.is_busy or node.games > rental.games
-    changes = {"heard_at": now, "games": node.games, "worked_at": now if is_working else rental.worked_at}
+    worked_at = now if is_working else rental.worked_at
+    gpu_idle_since = rental.gpu_idle_since
     if rental.gpus and node.gpu_computes is not None:
-        changes["gpu_idle_since"] = 0.0 if node.gpu_computes else rental.gpu_idle_since or now
-    elif rental.gpu_idle_since:  # time in which the GPU was not needed does not count
-        changes["gpu_idle_since"] = min(now, rental.gpu_idle_since + now - rental.heard_at)
-    return rental.model_copy(update=changes)
+        gpu_idle_since = 0.0 if node.gpu_computes else gpu_idle_since or now
+    elif gpu_idle_since:  # time in which the GPU was not needed does not count
+        gpu_idle_since = min(now, gpu_idle_since + now - rental.heard_at)
+    return replace(rental, heard_at=now, games=node.games, worked_at=worked_at, gpu_idle_since=gpu_idle_since)
 
 
 def _release_if_faulty(
@@ -123,9 +128,9 @@ def _release_if_faulty(
     price = rental.traffic.price
     if rate > max(rental.running_hourly_price, TRAFFIC_GB_PER_HOUR_MAX * max(price.download, price.upload)):
         # Cap the estimate, or it would use up the budget's runway and end the other machines too.
-        meter = rental.traffic.model_copy(update={"dollars_per_hour": rental.running_hourly_price})
+        meter = replace(rental.traffic, dollars_per_hour=rental.running_hourly_price)
         ending = with_phase(rental, RentalPhase.ENDING, now, f"its traffic costs {rate:.2f} dollars per hour")
-        return ending.model_copy(update={"traffic": meter})
+        return replace(ending, traffic=meter)
 
     gpu_idle_s = rental.heard_at - rental.gpu_idle_since if rental.gpu_idle_since else 0.0
     if rental.phase is RentalPhase.JOINED and gpu_idle_s >= MINUTE_S * settings.idle_minutes:
@@ -163,5 +168,5 @@ def _update_running_phase(
         return with_phase(rental, RentalPhase.ENDING, now, rental.why)
     if rental.phase is RentalPhase.JOINED and idle_s >= MINUTE_S * settings.idle_minutes + cluster.count_delay_s:
         drained = with_phase(rental, RentalPhase.DRAINING, now, f"it has been idle for {idle_s / MINUTE_S:.0f} minutes")
-        return drained.model_copy(update={"may_return": not cluster.work})
+        return replace(drained, may_return=not cluster.work)
     return rental

@@ -17,6 +17,7 @@ from managers.rental.cluster_view import ClusterView
 from managers.rental.ledger import HOUR_S, Ledger, Rental
 from managers.rental.ledger_updates import machine_type
 from managers.rental.provider import CORES_PER_GPU, MachineOffer
+from managers.rental.typed_replace import replace
 from ringrift_core.config.rental_section import MachineRequest
 from ringrift_core.game.board_types import SHAPES
 from ringrift_core.game.config_key import ConfigKey
@@ -78,15 +79,14 @@ def record_work(rental: Rental, cluster: ClusterView, now: float) -> Rental:
     if node is None or not node.is_heard:
         return rental
 
-    changes: dict[str, object] = {"evaluations": dict(node.evaluations)}
     if node.only_plays_with_nets and any(rental.evaluations.values()):  # measuring begins at the first count
         work = rental.work
         for game, size in cluster.net_sizes.items():
             new_evaluations = node.evaluations.get(game, 0) - rental.evaluations.get(game, 0)
             work += max(0, new_evaluations) * evaluation_work(game, size)
-        changes["work"] = work
-        changes["work_hours"] = rental.work_hours + max(0.0, now - rental.heard_at) / HOUR_S
-    return rental.model_copy(update=changes)
+        work_hours = rental.work_hours + max(0.0, now - rental.heard_at) / HOUR_S
+        rental = replace(rental, work=work, work_hours=work_hours)
+    return replace(rental, evaluations=dict(node.evaluations))
 
 
 def rank_offers(ledger: Ledger, choices: Iterable[MatchedOffer]) -> list[MatchedOffer]:

@@ -4,12 +4,13 @@
 has been edited; one that differs from it in the plan in force has been set by an admin.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from math import ceil
 
 from managers.rental.gain_tracking import FIRST_MACHINES
 from managers.rental.ledger import BudgetAllowance, Ledger, RentalEndCause
 from managers.rental.provider import CORES_PER_GPU
+from managers.rental.typed_replace import replace
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan
 from ringrift_core.config.settings_catalog import format_yaml_value
 
@@ -56,8 +57,8 @@ def grant_allowance(
     allowance = BudgetAllowance(
         dollars=dollars, at=now, spent_before=ledger.spent_dollars, request_id=request_id, chosen_plan=chosen_plan
     )
-    changes = {"plan": chosen_plan.model_copy(update=user_values), "allowance": allowance, "end_all_at": 0.0}
-    return ledger.model_copy(update={**changes, "failure_reports": ()}).with_renting_resumed()
+    plan = _merge_plan(chosen_plan, user_values)
+    return replace(ledger, plan=plan, allowance=allowance, end_all_at=0.0, failure_reports=()).with_renting_resumed()
 
 
 def is_budget_restart(ledger: Ledger, dollars: float) -> bool:
@@ -78,14 +79,14 @@ def apply_budget_at_start(
     else:
         ledger = grant_allowance(ledger, dollars, providers, now)
         ledger = _take_values(ledger, plan, plan.mentioned)
-    return ledger.model_copy(update={"start_budget": dollars})
+    return replace(ledger, start_budget=dollars)
 
 
 def close_rental(ledger: Ledger, now: float) -> Ledger:
     """End renting because a person is leaving the command that began it."""
     if not ledger.is_exhausted:
         ledger = ledger.with_end(RentalEndCause.INTERRUPTED, "the rent command was interrupted", now)
-    return ledger.model_copy(update={"is_closed": True})
+    return replace(ledger, is_closed=True)
 
 
 def apply_plan_at_start(ledger: Ledger, plan: RentalPlan) -> Ledger:
@@ -104,8 +105,8 @@ def apply_plan_for_rent(ledger: Ledger, plan: RentalPlan) -> Ledger:
         return ledger
     names = list(plan.mentioned) if ledger.end_all_at else find_plan_differences(plan, ledger.settings_plan)
     if not (names or ledger.is_closed):
-        return ledger.model_copy(update={"exhausted_budget": 0.0})
-    return _take_values(ledger, plan, names).with_renting_resumed().model_copy(update={"end_all_at": 0.0})
+        return replace(ledger, exhausted_budget=0.0)
+    return replace(_take_values(ledger, plan, names).with_renting_resumed(), end_all_at=0.0)
 
 
 def find_plan_differences(plan: RentalPlan, other: RentalPlan) -> list[str]:
@@ -122,5 +123,10 @@ def describe_plan_values(plan: RentalPlan, names: Iterable[str]) -> str:
 
 def _take_values(ledger: Ledger, plan: RentalPlan, names: Iterable[str]) -> Ledger:
     values = {name: getattr(plan, name) for name in names}
-    in_force = ledger.plan.model_copy(update=values)
-    return ledger.model_copy(update={"plan": in_force, "settings_plan": ledger.settings_plan.model_copy(update=values)})
+    plan_in_force = _merge_plan(ledger.plan, values)
+    return replace(ledger, plan=plan_in_force, settings_plan=_merge_plan(ledger.settings_plan, values))
+
+
+def _merge_plan(plan: RentalPlan, values: Mapping[str, object]) -> RentalPlan:
+    """Return a plan with values that were read from another one. Users choose which, so they come by name."""
+    return plan.model_copy(update=values)

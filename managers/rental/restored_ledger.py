@@ -4,6 +4,7 @@ from managers.rental.ledger import Ledger, RentalPhase
 from managers.rental.ledger_updates import accrue_running_costs, with_phase
 from managers.rental.limits import ALIVE, budget_runway_s
 from managers.rental.spending_history import SpendingHistory
+from managers.rental.typed_replace import replace
 
 EXPIRY_S = 3600.0  # a machine is charged for at least this long after a backup
 NO_RENTER = "(restored)"  # matches no node, so the next renter waits for the providers' lists
@@ -20,16 +21,16 @@ def build_restored_ledger(ledger: Ledger | None, spending: SpendingHistory, clus
         ledger = Ledger(cluster=prefix, node=NO_RENTER)
     # The old cluster may have kept its machines until the budget ran out, and a machine outlives a lost cluster.
     running_until = ledger.updated_at + max(EXPIRY_S, budget_runway_s(ledger))
-    renewed = (rental.model_copy(update={"deadline": running_until}) for rental in ledger.rentals.values())
+    renewed = (replace(rental, deadline=running_until) for rental in ledger.rentals.values())
     ledger = accrue_running_costs(ledger.with_rentals(*renewed), now)
 
     unrecorded_dollars = max(0.0, spending.ledgers.get(ledger.cluster, 0.0) - ledger.spent_dollars)
     alive = (rental for rental in ledger.rentals.values() if rental.phase in ALIVE)
     ending = [with_phase(rental, RentalPhase.ENDING, now, "it cannot join the restored cluster") for rental in alive]
-    changes = {
-        "node": NO_RENTER,
-        "past_dollars": ledger.past_dollars + unrecorded_dollars,
-        "charged_at": max(now, ledger.charged_at),
-        "end_all_at": now,
-    }
-    return ledger.with_rentals(*ending).model_copy(update=changes)
+    return replace(
+        ledger.with_rentals(*ending),
+        node=NO_RENTER,
+        past_dollars=ledger.past_dollars + unrecorded_dollars,
+        charged_at=max(now, ledger.charged_at),
+        end_all_at=now,
+    )

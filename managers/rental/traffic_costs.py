@@ -10,6 +10,7 @@ from typing import Annotated, Self
 from pydantic import Field
 
 from managers.deciders.learning.traffic_budgets import HELPER_BYTES_S, PLAYER_BYTES_S, RUN_COPY_BYTES_S
+from managers.rental.typed_replace import replace
 from managers.state.records.base import Count, StateRecord, Time
 
 GB = 1e9
@@ -18,7 +19,7 @@ READING_S = 180.0  # time between two readings of a machine's counters
 INSTALL_GB = 4.0  # downloaded once: the image, and PyTorch with its CUDA libraries
 SHARD_BYTES_S = 30_000  # assumed traffic of one GPU's games, for their second copy and for trainers
 EXPECTED_GB_PER_HOUR = (PLAYER_BYTES_S + HELPER_BYTES_S + RUN_COPY_BYTES_S + SHARD_BYTES_S) * HOUR_S / GB  # each way
-UNMEASURED_GB_PER_HOUR = 3 * EXPECTED_GB_PER_HOUR  # nodes of earlier versions send nets in full precision
+UNMEASURED_GB_PER_HOUR = 3 * EXPECTED_GB_PER_HOUR  # a new machine fetches the nets of all games, and may train
 PLAUSIBLE_BYTES_PER_S = 1.25e9  # 10 Gbit/s; limits what a false reading can take from the budget
 SMOOTHING_S = 900.0  # the measured rate is averaged over this time
 
@@ -97,8 +98,7 @@ class TrafficCostMeter(StateRecord):
                 rate += min(1.0, elapsed_s / SMOOTHING_S) * (measured * HOUR_S / elapsed_s - rate)
 
         rate = max(rate, self.price.expected_dollars_per_hour)
-        changes = {"settled_dollars": total, "settled_at": reading.at, "dollars_per_hour": rate, "reading": reading}
-        return self.model_copy(update=changes)
+        return replace(self, settled_dollars=total, settled_at=reading.at, dollars_per_hour=rate, reading=reading)
 
     def _cost(self, received_bytes: int, sent_bytes: int, elapsed_s: float) -> float:
         limit = PLAUSIBLE_BYTES_PER_S * elapsed_s

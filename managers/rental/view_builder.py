@@ -16,15 +16,12 @@ from managers.rental.proof.records import JOB_STEPS
 from managers.rental.traffic_costs import TrafficReading
 from managers.rental.useful_machines import count_node_games, find_demand_limit, game_counting_delay_s
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import RequestFinalTests, SetRentalPauses
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.learners import Learner, NetStatus
 from managers.state.records.members import Member
-from managers.state.records.rating_lookups import search_adjusted_elo
 from ringrift_core.config.schema import Settings
 from ringrift_core.players.ladder import EXPERT_ELOS
 
-FIRST_ELO = 1200.0  # the Elo that a game counts with until it has a rated champion
 RECENT_S = 600.0  # how long a finished job stays in the view; it covers a change of the renting node
 
 
@@ -67,7 +64,6 @@ def build_cluster_view(
     return ClusterView(
         nodes=nodes,
         work="selfplay" if limit is None or limit.machines else "",
-        elo=sum((search_adjusted_elo(learner) or FIRST_ELO) - FIRST_ELO for learner in state.learners.values()),
         join_problem=join_problem,
         recent_jobs=tuple(job for job in state.jobs.recent_jobs(state.now - RECENT_S) if job.kind in JOB_STEPS),
         plays_gauntlets=not settings.promotion.skip_gauntlet,
@@ -77,8 +73,8 @@ def build_cluster_view(
         count_delay_s=game_counting_delay_s(state),
         progress=progress,
         settings_revision=0 if state.settings is None else state.settings.revision,
-        paused_games=state.rental_paused_games if state.schema_version >= SetRentalPauses.SINCE else None,
-        final_tests_at=state.final_tests_at if state.schema_version >= RequestFinalTests.SINCE else None,
+        paused_games=state.rental_paused_games,
+        final_tests_at=state.final_tests_at,
         trained_elo=sum(map(_measure_trained_elo, state.learners.values())),
     )
 

@@ -18,6 +18,7 @@ from pydantic import ValidationError
 
 from managers.rental.cost_report import BudgetChangeRequest, CostReport
 from managers.rental.deadlines import MachineDeadline
+from managers.rental.typed_replace import replace
 from p2p.api.auth_middleware import SENDER
 from p2p.api.query_forwarder import PeerQueryForwarder
 from p2p.rental.service import RentalService
@@ -59,7 +60,7 @@ def build_rental_handlers(renting: RentalService, elsewhere: PeerQueryForwarder)
                 f"the rental plan has a value that is out of range: {error.errors()[0]['msg']}"
             ) from None
         costs = renting.cost_report()
-        return json_response(costs.model_copy(update={"end_all_lifted": was_ending_all and not costs.end_all}))
+        return json_response(replace(costs, end_all_lifted=was_ending_all and not costs.end_all))
 
     async def ledger(_request: web.Request) -> web.Response:
         return json_response(renting.ledger)

@@ -73,7 +73,6 @@ until python3 -c 'import socket; socket.create_connection(("{TUNNEL_HOST}", {TUN
 done
 echo "{STEP_PREFIX}accepted the tunnel"
 """
-# An earlier release in `rental.source` renews no deadline and has its own timer, so it gets an infinite one.
 SCRIPT_SUFFIX = f"""
 fetch() {{
     rm -rf source.new
@@ -92,7 +91,6 @@ until [ -d source ] || fetch; do
     sleep 30
 done
 echo "{STEP_PREFIX}fetched the package"
-grep -q {own_machine.DEADLINE_FILE} source/deploy/bootstrap/node.sh || echo inf > deadline
 exec sh source/deploy/bootstrap/node.sh
 """
 
@@ -127,7 +125,7 @@ def build_launch_spec(  # noqa: PLR0913 - one for each part of the order
         source: URL of a tar archive of this repository. If it ends in `#sha256=DIGEST`, the machine checks that.
         image: The container image. Any other than the default gets the provider's SSH server, which it may rely on.
         disk_gb: The size of the machine's disk.
-        lost_minutes: `rental.lost_minutes`, for the timer of earlier releases.
+        lost_minutes: `rental.lost_minutes`, from which the node derives how often it renews its deadline.
         lifetime_s: The time from the machine's start to its first deadline.
         options: Additional arguments for ringrift-p2p.
         url: Another address of the provider's API, for tests.

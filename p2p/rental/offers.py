@@ -3,10 +3,11 @@
 import asyncio
 from difflib import get_close_matches
 
-from managers.rental.gpu_names import normalize_gpu_name
 from managers.rental.offer_ranking import MatchedOffer
 from managers.rental.provider import TUNNEL_PORTS_MIN, OfferSearchCriteria, Provider, ProviderError
+from managers.rental.typed_replace import replace
 from managers.state.printable_line import one_line
+from p2p.rental.providers.gpu_names import normalize_gpu_name
 from ringrift_core.config.rental_section import MachineRequest
 
 ANY_PRICE = 1000.0  # dollars per hour
@@ -40,7 +41,7 @@ async def explain_no_offers(provider: Provider, request: MachineRequest, *, uses
 
 
 async def _describe_wider_search(provider: Provider, request: MachineRequest, *, uses_tunnels: bool) -> str:
-    any_price = request.model_copy(update={"max_dollars_per_hour": ANY_PRICE})
+    any_price = replace(request, max_dollars_per_hour=ANY_PRICE)
     if choices := await fetch_offers(provider, any_price, uses_tunnels=uses_tunnels):
         price = min(choice.offer.dollars_per_hour for choice in choices)
         cheapest = f"the cheapest {request.gpu or 'machine'} at {request.provider}"
@@ -48,7 +49,7 @@ async def _describe_wider_search(provider: Provider, request: MachineRequest, *,
     if not request.gpu:
         return ""
 
-    any_gpu = any_price.model_copy(update={"gpu": ""})
+    any_gpu = replace(any_price, gpu="")
     if choices := await fetch_offers(provider, any_gpu, uses_tunnels=uses_tunnels):
         names = {choice.offer.gpu for choice in choices}
         nearest = get_close_matches(normalize_gpu_name(request.gpu), names, NAMES_MAX, cutoff=0)

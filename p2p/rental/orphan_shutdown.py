@@ -2,9 +2,6 @@
 
 The watchdog in own_machine.py enforces the deadline, also if this node hangs or never starts. Shortly before it, this
 service hands over the node's files and shuts the machine down itself.
-
-A machine that a user has set up, or that an earlier release has ordered, has no deadline. It shuts down after
-RENTAL_LOST_MINUTES without contact to its owner's nodes. Other rented machines do not count as contact.
 """
 
 import asyncio
@@ -22,9 +19,8 @@ from managers.runtime.service import Beat, Service
 from managers.state.records.members import RENTER
 from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
 from p2p.rental.launch_spec import LOST_MINUTES
-from p2p.rental.own_machine import DEADLINE_FILE, FIRST_SECONDS, Deadline, detect_provider, self_destruct
-from p2p.transport.client.errors import NO_PATH
-from p2p.transport.client.signed_calls import CallError, CallRefusedError
+from p2p.rental.own_machine import DEADLINE_FILE, FIRST_SECONDS, Deadline, self_destruct
+from p2p.transport.client.signed_calls import CallError
 
 PATH = "/cluster/rental-deadline"
 POLL_S = 60.0  # the longest time between two renewals
@@ -42,20 +38,6 @@ logger = logging.getLogger(__name__)
 HandOver = Callable[[asyncio.Event], Awaitable[None]]
 
 
-class NoContactTimer:
-    """How long no node has been heard from. Time in which this process was suspended does not count."""
-
-    def __init__(self) -> None:
-        self.seconds = 0.0
-        self._polled_at: float | None = None
-
-    def update(self, now: float, *, hears: bool) -> None:
-        """Advance the timer, or reset it if the node `hears` its cluster. Call it at each poll with monotonic time."""
-        passed_s = 0.0 if self._polled_at is None else now - self._polled_at
-        self._polled_at = now
-        self.seconds = 0.0 if hears else self.seconds + min(passed_s, 2 * POLL_S)
-
-
 class OrphanWatchdog:
     """The node's part in the deadline of its machine."""
 
@@ -68,13 +50,10 @@ class OrphanWatchdog:
         self._calls = calls
         self._hand_over = hand_over
         self._lost_s = 60.0 * float(environment[LOST_MINUTES])
-        self._no_contact = NoContactTimer()
         self._problem = ""  # why the latest renewal failed
         self._remaining_s = self._lost_s
-        self._deadline: Deadline | None = None
-        if FIRST_SECONDS in environment:
-            path = Path(environment.get(DEADLINE_FILE) or node.folder.root / "rental-deadline")
-            self._deadline = Deadline(path, float(environment[FIRST_SECONDS]))
+        path = Path(environment.get(DEADLINE_FILE) or node.folder.root / "rental-deadline")
+        self._deadline = Deadline(path, float(environment[FIRST_SECONDS]))
 
     async def run(self, beat: Beat) -> None:
         """Run until cancelled."""
@@ -88,15 +67,11 @@ class OrphanWatchdog:
 
     async def shut_down_if_orphaned(self) -> None:
         """Renew the deadline, and shut down the machine if it is about to pass. A later call retries a failure."""
-        if self._deadline is None:
-            self._no_contact.update(time.monotonic(), hears=self._hears_cluster())
-            self._remaining_s = self._lost_s - self._no_contact.seconds
-        else:
-            had_problem = bool(self._problem)
-            self._problem = await self._renew(self._deadline)
-            self._remaining_s = await asyncio.to_thread(self._deadline.remaining_s)
-            if self._problem and not had_problem:
-                logger.info("this machine shuts down in %.0f s without a renewal: %s", self._remaining_s, self._problem)
+        had_problem = bool(self._problem)
+        self._problem = await self._renew()
+        self._remaining_s = await asyncio.to_thread(self._deadline.remaining_s)
+        if self._problem and not had_problem:
+            logger.info("this machine shuts down in %.0f s without a renewal: %s", self._remaining_s, self._problem)
         if self._remaining_s > min(HANDOVER_S, HANDOVER_SHARE * self._lost_s):
             return
 
@@ -105,12 +80,7 @@ class OrphanWatchdog:
         if error := await asyncio.to_thread(self_destruct, self._environment):
             logger.warning("cannot shut down this machine; it is still being billed: %s", error)
 
-    def _hears_cluster(self) -> bool:
-        observed = self._node.membership.gossip.member_observations()  # empty if gossip is off
-        hears_own_node = any(peer.is_alive and not self._node.state.is_guest(node) for node, peer in observed.items())
-        return hears_own_node or not self._node.consensus.write_problem
-
-    async def _renew(self, deadline: Deadline) -> str:
+    async def _renew(self) -> str:
         """Store the deadline that the renter grants. Return the reason for a failure, or "" on success."""
         state = self._node.state
         lease = state.roles.get(RENTER)
@@ -118,27 +88,19 @@ class OrphanWatchdog:
             return NO_RENTER
         asked_at = time.monotonic()
         try:
-            remaining_s = await self._request_remaining_s(lease.node)
-            await asyncio.to_thread(deadline.store, remaining_s - (time.monotonic() - asked_at))
+            content = await self._calls.request(lease.node, "GET", PATH, timeout_s=CALL_S, bytes_max=BYTES_MAX)
+            remaining_s = MachineDeadline.model_validate_json(content, extra="ignore").remaining_s
+            await asyncio.to_thread(self._deadline.store, remaining_s - (time.monotonic() - asked_at))
         except (CallError, ValidationError, OSError) as error:
             return str(error)
         return ""
-
-    async def _request_remaining_s(self, renter: str) -> float:
-        try:
-            content = await self._calls.request(renter, "GET", PATH, timeout_s=CALL_S, bytes_max=BYTES_MAX)
-        except CallRefusedError as error:
-            if error.message == NO_PATH:  # a renter of an earlier release expects its machines to run while it responds
-                return self._lost_s
-            raise
-        return MachineDeadline.model_validate_json(content, extra="ignore").remaining_s
 
 
 def orphan_watchdog_services(
     environment: Mapping[str, str], node: LocalNode, calls: SignedRequestSender, hand_over: HandOver
 ) -> tuple[Service, ...]:
-    """The service for a rented machine that has a deadline or can end itself; none elsewhere."""
-    if not (environment.get(LOST_MINUTES) and (FIRST_SECONDS in environment or detect_provider(environment))):
+    """The service for a rented machine that has a deadline; none elsewhere."""
+    if not (environment.get(LOST_MINUTES) and environment.get(FIRST_SECONDS)):
         return ()
     watchdog = OrphanWatchdog(environment, node, calls, hand_over)
     return (Service(name="LOST_CLUSTER", run=watchdog.run, progress_s=POLL_TIMEOUT_S),)

@@ -38,6 +38,7 @@ from managers.rental.provider import (
     Provider,
     ProviderError,
 )
+from managers.rental.typed_replace import replace
 from managers.runtime.condition import Condition, ConditionType
 from managers.state.printable_line import one_line
 from p2p.rental.concurrency import run_concurrently
@@ -432,12 +433,12 @@ class Renter:
             latest = deadlines.next_deadline(self.ledger, self._settings)
             deadline = min(latest, max(deadline, deadlines.limit_renewal(self.ledger, latest)))
         if deadline != rental.deadline:  # only this brings one forward, since the machine had the later one
-            self.ledger = self.ledger.with_rentals(rental.model_copy(update={"deadline": deadline}))
+            self.ledger = self.ledger.with_rentals(replace(rental, deadline=deadline))
         return max(0.0, deadline - deadlines.shutdown_margin_s(self._settings) - self._clock())
 
     async def _publish_paused_games(self, cluster: ClusterView) -> None:
         games = self.ledger.paused_games
-        if cluster.paused_games is None or cluster.paused_games == games:
+        if cluster.paused_games == games:
             return
         try:
             await self._cluster.pause_games(games)

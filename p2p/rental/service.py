@@ -33,6 +33,7 @@ from managers.rental.limits import first_lifetime_s
 from managers.rental.plan_edits import apply_budget_at_start, describe_plan_values, find_plan_differences
 from managers.rental.provider import MachineLaunchSpec, Provider
 from managers.rental.traffic_costs import READING_S
+from managers.rental.typed_replace import replace
 from managers.rental.view_builder import RenterObservations
 from managers.report.diagnostics.unwatched_machines import find_unwatched_machines
 from managers.report.summary.costs import record_game_usage
@@ -47,7 +48,6 @@ from p2p.auth.token_credentials import SecretToken
 from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
 from p2p.membership.member_admin import MemberAdmin
 from p2p.rental.cluster_access import ORDER_S, LiveClusterAdapter
-from p2p.rental.guest_check import demote_guests_not_in_ledger
 from p2p.rental.launch_spec import build_launch_spec
 from p2p.rental.ledger_file import LedgerFile
 from p2p.rental.proof.check_calls import MachineCheckRunner, request_machine_check
@@ -140,7 +140,7 @@ class RentalService:
         role_s = min(ROLE_S, poll_s)
         check_s = self._settings.check_seconds
         services = (
-            Service(name="RENTER", run=periodic(role_s, self._run_role_step), progress_s=STEP_S),
+            Service(name="RENTER", run=periodic(role_s, self.maintain_renter_role), progress_s=STEP_S),
             Service(name="AUTO_SCALING", run=periodic(check_s, self._scale_up), progress_s=STEP_S + check_s),
             Service(name="IDLE_SHUTDOWN", run=periodic(poll_s, self._manage_machines), progress_s=STEP_S),
             Service(name="RENTAL_DRAIN", run=periodic(poll_s, self._drain), progress_s=STEP_S),
@@ -162,10 +162,6 @@ class RentalService:
                 self._wakes.discard(wake)
 
         return run
-
-    async def _run_role_step(self) -> None:
-        await self.maintain_renter_role()
-        await demote_guests_not_in_ledger(self._node, self.ledger, self._keys)
 
     async def _scale_up(self) -> None:
         if self.renter is not None and self.package is not None and not self._has_tried_ptx:
@@ -312,8 +308,7 @@ class RentalService:
                 return self._saved_ledger
             logger.error("%s; shutting down all rented machines until a new budget is set", error)  # noqa: TRY400
             self._read_error = str(error)
-            changes = {"settings_plan": self._settings.plan, "end_all_at": self._node.clock()}
-            return self._saved_ledger.model_copy(update=changes)
+            return replace(self._saved_ledger, settings_plan=self._settings.plan, end_all_at=self._node.clock())
 
     async def reload_ledger(self) -> None:
         """Take up what `rent --end-all` has written to this node's disk, while this node could not rent."""
@@ -394,7 +389,7 @@ class RentalService:
 
         def apply(ledger: Ledger, now: float) -> Ledger:
             if self._read_error:  # the lost ledger may have spent this budget, so the start counts as a restart
-                return ledger.model_copy(update={"start_budget": dollars})
+                return replace(ledger, start_budget=dollars)
             return apply_budget_at_start(accrue_running_costs(ledger, now), dollars, plan, self._keys, now)
 
         await self.change_ledger(apply)
@@ -430,10 +425,10 @@ class RentalService:
         would_rent = () if renter is None else renter.would_rent
         costs = build_cost_report(ledger, waits, would_rent, self._node.clock(), nothing_left=is_empty)
         cluster = self._create_cluster_adapter()
-        node_facts = {
-            "useful_nodes": None if renter is None else renter.useful,
-            "providers": tuple(self._keys),
-            "join_problem": cluster.find_join_problem() if self._keys else "",
-            "join_route": cluster.join_route if self._keys else None,
-        }
-        return costs.model_copy(update=node_facts)
+        return replace(
+            costs,
+            useful_nodes=None if renter is None else renter.useful,
+            providers=tuple(self._keys),
+            join_problem=cluster.find_join_problem() if self._keys else "",
+            join_route=cluster.join_route if self._keys else None,
+        )

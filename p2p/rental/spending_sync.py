@@ -69,7 +69,7 @@ class SpendingSync:
         if source == node.name:
             source = None
         await self._renting.copy_ledger(source)
-        if source and node.state.schema_version > 1:  # 0.3.0 lacks the route
+        if source:
             spending = max(stored, await self._fetch(source), key=lambda copy: copy.total_dollars)
 
         if renter is None and self._renting.has_provider_key:

@@ -10,6 +10,7 @@ from managers.rental.ledger import Ledger
 from managers.rental.ledger_updates import RenterRoleGrant, list_other_machines, take_over_ledger
 from managers.rental.plan_edits import apply_plan_for_rent
 from managers.rental.provider import MachineLaunchSpec
+from managers.rental.typed_replace import replace
 from managers.runtime.clock import SteadyClock
 from p2p.auth.token_credentials import SecretToken
 from p2p.rental.ledger_file import LedgerFile
@@ -81,7 +82,7 @@ async def destroy_all_machines(
         }
         grant = RenterRoleGrant(ledger.node, ledger.grant, before=-1)  # another node may have rented since
         ledger = take_over_ledger(ledger, grant, settings.plan, clock(), settings.lag_seconds)
-        ledger = ledger.model_copy(update={"end_all_at": clock()})
+        ledger = replace(ledger, end_all_at=clock())
         renter = Renter(settings, providers, OfflineClusterStub(), order_builder_that_raises, save, clock, ledger)
         while not is_all_destroyed(renter.ledger, providers, settings.proof_seconds):
             await renter.manage_machines()

@@ -35,13 +35,7 @@ class MachineRequest(SettingsSection):
         le=1000,
         description="maximum number of these machines at a time; null: up to the overall limit",
     )
-    min_cores_per_gpu: int = Field(
-        default=0,
-        ge=0,
-        le=1000,
-        description="minimum number of CPU cores per GPU",
-        exclude_if=lambda cores: not cores,  # nodes of 0.4.0 reject a request with this field
-    )
+    min_cores_per_gpu: int = Field(default=0, ge=0, le=1000, description="minimum number of CPU cores per GPU")
 
     @property
     def label(self) -> str:
@@ -56,6 +50,7 @@ class RentalPlan(SettingsSection):
     machines: tuple[MachineRequest, ...] = Field(
         default=(),
         max_length=50,
+        strict=False,  # a stored ledger arrives with a list, after its migration
         description="machine types that may be rented; empty: rent nothing",
         json_schema_extra={"allowed": "a list of entries with `provider`, and with `gpu`, `gpus`, `spot`, `disk_gb`, "
                            "`max_dollars_per_hour`, `max_nodes`, `min_cores_per_gpu` as needed"},

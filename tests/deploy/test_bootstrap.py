@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
-from math import inf
 from pathlib import Path
 
 import pytest
@@ -195,40 +194,12 @@ def test_the_watchdog_ends_a_machine_whose_node_hangs_at_the_deadline_of_its_las
     use("vast", tmp_path, build_launch_spec("rr-1", "good-token", source), work)
 
 
-def test_an_earlier_release_in_the_source_keeps_its_own_timer(tmp_path: Path):
-    def work(container: Container, _: Market) -> None:
-        script = container.volume / "ringrift/source/deploy/bootstrap/node.sh"
-        script.parent.mkdir(parents=True)
-        script.write_text("echo old node; sleep 1000")
-        container.start("198.51.100.7", 33526)
-        wait_until(lambda: "old node" in container.log.read_text(), container.log.read_text)
-        assert own_machine.Deadline(container.volume / "ringrift/deadline", 0).remaining_s() == inf
-
-    use("vast", tmp_path, build_launch_spec("rr-1", "good-token", "http://127.0.0.1:0/"), work)
-
-
-def test_a_machine_that_an_earlier_release_has_ordered_is_ended_if_no_node_runs(tmp_path: Path):
-    def work(container: Container, market: Market) -> None:
-        install_stub(container, REFUSING_NODE)
-        for name in ("deploy/bootstrap", "p2p/rental"):
-            shutil.copytree(ROOT / name, container.volume / "source" / name)
-        container.start("198.51.100.7", 33526)
-        wait_until(lambda: not market.computing(), container.log.read_text)
-        calls = (container.volume / "calls").read_text().splitlines()
-        assert set(calls) == {"tokens use bad-token --data-dir /workspace/ringrift/data.new"}
-
-    environment = {"RENTAL_TOKEN": "bad-token", "RENTAL_LOST_MINUTES": "0"}
-    order = MachineLaunchSpec("rr-1", "image", "sh /workspace/source/deploy/bootstrap/vast.sh", environment=environment)
-    use("vast", tmp_path, order, work)
-
-
-@pytest.mark.parametrize("name", ["node", "runpod", "vast"])
-def test_help_changes_nothing(name: str, tmp_path: Path):
+def test_help_changes_nothing(tmp_path: Path):
     programs = tmp_path / "bin"  # a script that went on would find no program that changes anything
     programs.mkdir()
     for each in ("sh", "cat", "dirname"):
         (programs / each).symlink_to(shutil.which(each))
-    words, environment = ["sh", ROOT / f"deploy/bootstrap/{name}.sh"], {"PATH": str(programs), "HOME": str(tmp_path)}
+    words, environment = ["sh", ROOT / "deploy/bootstrap/node.sh"], {"PATH": str(programs), "HOME": str(tmp_path)}
     done = subprocess.run([*words, "--help"], env=environment, capture_output=True, text=True, check=True)
     assert (done.stdout.startswith("usage:"), done.stderr) == (True, "")
     assert subprocess.run([*words, "--other"], env=environment, capture_output=True, check=False).returncode == 2

@@ -19,7 +19,6 @@ from datetime import UTC, datetime
 from pydantic import AliasPath, BaseModel, ConfigDict, Field, ValidationError
 
 from managers.rental import provider
-from managers.rental.gpu_names import is_same_gpu
 from managers.rental.provider import ListedMachine, MachineLaunchSpec, MachineOffer, MachineStatus, ProviderError
 from managers.runtime.clock import machine_lag_s
 from managers.runtime.redaction import redact_text
@@ -27,6 +26,7 @@ from managers.state.printable_line import one_line
 from p2p.rental.launch_spec import CUDA_MIN
 from p2p.rental.own_machine import URLS
 from p2p.rental.providers.api_client import REFUSALS, ApiResponse, ProviderClient, ProviderEndpoint
+from p2p.rental.providers.gpu_names import is_same_gpu
 from p2p.rental.providers.refusals import UNKNOWN_FIELD, unknown_field_error
 
 NAME = "runpod"
@@ -43,7 +43,7 @@ OUTPUT = ProviderEndpoint("GET", "/pods/{}/logs", PAUSE_S, limit_s=10.0, quiet_s
 
 CLOUDS = ("SECURE", "COMMUNITY")
 PAGES_MAX = 100
-DISK_DOLLARS = 0.10 / 730  # price per GB and hour; the volume of a stopped machine costs twice as much
+DISK_DOLLARS = 0.10 / 730  # price per GB and hour
 START = "RENTAL_START"  # variable with the start script: quotes in it would not survive the provider's one line
 COMMAND = f"sh -c 'echo ${START} | base64 -d > /tmp/start.sh; exec sh /tmp/start.sh'"
 CORES_EACH = 4  # the catalog has no figure, so an order demands at least this many cores per GPU
@@ -100,7 +100,6 @@ class _Pod(BaseModel):
     data_center: str | None = Field(None, alias="dataCenterId")
     gpu: str | None = Field(None, validation_alias=AliasPath("gpu", "id"))
     disk_gb: float | None = Field(None, alias="disk")
-    volume_gb: float | None = Field(None, validation_alias=AliasPath("mounts", "persistent", "size"))
     made_at: datetime | None = Field(None, alias="createdAt")
     started_at: datetime | None = Field(None, alias="startedAt")
     runtime: _PodRuntime | None = None  # None also while it starts, and always in the list
@@ -307,9 +306,7 @@ def _parse_machine(pod: _Pod, runtime: _PodRuntime | None) -> ListedMachine:
     status = STATUSES.get(pod.status, MachineStatus.UNKNOWN)
     if status is MachineStatus.RUNNING and runtime is None:
         status = MachineStatus.STARTING
-    disk_gb = pod.disk_gb or 0.0
-    volume_gb = pod.volume_gb or 0.0  # machines that an earlier release has ordered have a volume
-    stored_gb = 2 * volume_gb if status is MachineStatus.STOPPED else disk_gb + volume_gb
+    stored_gb = 0.0 if status is MachineStatus.STOPPED else pod.disk_gb or 0.0
     ports = (runtime and runtime.ports) or []
     started_at = pod.started_at or pod.made_at
     return ListedMachine(

@@ -13,7 +13,6 @@ from collections.abc import Mapping, Sequence
 from pydantic import BaseModel, Field, ValidationError
 
 from managers.rental import provider
-from managers.rental.gpu_names import normalize_gpu_name
 from managers.rental.provider import ListedMachine, MachineLaunchSpec, MachineOffer, MachineStatus, ProviderError
 from managers.rental.traffic_costs import FREE, TrafficPrice
 from managers.runtime.redaction import redact_text
@@ -21,6 +20,7 @@ from managers.state.printable_line import one_line
 from p2p.rental.launch_spec import CUDA_MIN, HOME
 from p2p.rental.own_machine import URLS
 from p2p.rental.providers.api_client import REFUSALS, ApiResponse, ProviderClient, ProviderEndpoint
+from p2p.rental.providers.gpu_names import normalize_gpu_name
 from p2p.rental.providers.refusals import UNKNOWN_FIELD, unknown_field_error
 
 NAME = "vast"

@@ -6,6 +6,7 @@ from unittest.mock import AsyncMock
 from managers.rental.proof.records import ProofStep, passed
 from managers.rental.traffic_costs import TrafficPrice
 from p2p.rental.launch_spec import LOST_MINUTES
+from p2p.rental.own_machine import FIRST_SECONDS
 from p2p.rental.providers.provider_factory import open_provider_client
 from tests.clouds.account import Account
 from tests.clouds.market import Host, Market, MarketTimings
@@ -14,7 +15,9 @@ from tests.support.virtual.clock import rebind
 
 UNUSED_URL = "http://127.0.0.1:0"  # on loopback, so that machines may join nodes there
 API_KEY = {"VAST_API_KEY": KEY}  # the environment of a node that rents
-RENTED_MACHINE = {"CONTAINER_ID": "1", "CONTAINER_API_KEY": KEY, "RENTAL_URL": UNUSED_URL, LOST_MINUTES: "1"}
+RENTED_MACHINE = {
+    "CONTAINER_ID": "1", "CONTAINER_API_KEY": KEY, "RENTAL_URL": UNUSED_URL, LOST_MINUTES: "1", FIRST_SECONDS: "90",
+}  # fmt: skip
 
 
 def open_market(cluster, hosts=1, *, has_stop_times=True):

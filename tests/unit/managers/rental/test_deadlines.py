@@ -114,8 +114,6 @@ def test_a_ledger_that_nobody_is_charging_is_shown_with_what_it_has_missed():
     assert "passed their deadline" in cost.detail
     recent = estimate_current_costs(build_ledger(build_running()), NOW + 36, has_renter=False)
     assert recent.estimated_dollars == pytest.approx(0.005)
-    of_earlier_release = build_ledger(build_running(deadline=None))
-    assert estimate_current_costs(of_earlier_release, NOW + HOUR) == of_earlier_release
 
 
 @pytest.mark.parametrize(
@@ -153,7 +151,6 @@ def test_only_time_that_was_watched_can_end_a_rental_for_lack_of_gains(is_watche
         ({}, 0, True, "last deadline passes in 30 min"),
         ({}, 600, False, "last deadline passes in 20 min"),
         ({}, HOUR, False, "All deadlines have passed"),
-        ({"deadline": None}, 0, True, "earlier release"),
         ({"phase": "ending", "called_at": NOW}, HOUR, True, None),
     ],
 )

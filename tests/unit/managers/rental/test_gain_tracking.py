@@ -253,11 +253,11 @@ def test_final_tests_are_needed_shortly_before_the_money_or_the_wait_for_a_gain_
     assert needs_final_tests(rental.ledger, rental.view, rental.now) == is_needed
 
 
-@pytest.mark.parametrize(("age_s", "is_needed"), [(None, False), (1199, False), (1200, True)])
-def test_final_tests_are_requested_at_most_every_20_minutes_and_only_in_schema_4(age_s, is_needed):
+@pytest.mark.parametrize(("age_s", "is_needed"), [(1199, False), (1200, True)])
+def test_final_tests_are_requested_at_most_every_20_minutes(age_s, is_needed):
     rental = TrackedRental()
     rental.poll(dollars=46)
-    view = replace(rental.view, final_tests_at=None if age_s is None else rental.now - age_s)
+    view = replace(rental.view, final_tests_at=rental.now - age_s)
     assert needs_final_tests(rental.ledger, view, rental.now) == is_needed
 
 

@@ -158,8 +158,8 @@ def test_a_phase_ends_when_its_time_is_up_and_idling_without_work_is_no_fault(fi
 def test_only_elo_that_is_gained_while_machines_are_rented_counts():
     ledger = build_ledger()
     for rentals, elo in [([build_rental()], 100), ([build_rental()], 130), ([], 500), ([build_rental()], 600)]:
-        ledger = poll_once(ledger.model_copy(update={"rentals": {}}).with_rentals(*rentals), trained_elo=elo, elo=elo)
-    assert (ledger.rented_elo, ledger.elo_before) == (30, 100)
+        ledger = poll_once(ledger.model_copy(update={"rentals": {}}).with_rentals(*rentals), trained_elo=elo)
+    assert ledger.rented_elo == 30
 
 
 @pytest.mark.parametrize(

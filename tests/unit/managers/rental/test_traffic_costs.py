@@ -61,10 +61,15 @@ def test_offers_are_compared_with_their_traffic():
     assert [choice.offer.host for choice in selected] == ["free", "paid"]
 
 
-def test_a_ledger_of_version_1_opens_whole_and_its_machines_are_charged_for_past_traffic():
+def test_a_ledger_of_version_1_opens_and_its_machines_are_ended_and_charged_for_past_traffic():
     it, stored = LedgerHarness(), Path(__file__).with_name("ledger_v1.json").read_bytes()
     it.ledger = Ledger.model_validate_json(stored)
-    assert it.ledger.model_dump(mode="json", exclude_unset=True) == json.loads(stored) | {"form": FORMAT}
+    old, new = json.loads(stored), it.ledger.model_dump(mode="json", exclude_unset=True)
+    assert all(
+        new[field] == old[field] for field in old.keys() - {"form", "elo", "elo_before", "rentals", "end_all_at"}
+    )
+    assert (it.ledger.form, it.ledger.end_all_at) == (FORMAT, it.now + HOUR)
+    assert [(rental.phase, rental.deadline) for rental in it.ledger.rentals.values()] == [("ending", it.now + HOUR + 1920)]
     it.later(HOUR)
     it.list(it.machine("aa", traffic_price=PRICE))
     ended = it.ledger.with_rentals_closed(*it.ledger.rentals.values())

@@ -156,7 +156,6 @@ def test_progress_counts_only_the_gains_of_nets_that_were_trained_here(job, gain
     ratings = {A: make_rating(1300), B: make_rating(1500, share=0.75)}
     learner = make_learner(make_net(B, job=job), champions=[A, B, C], ladder_ratings=ratings)
     assert view_snapshot(learner).progress[GAME].gain_times == gain_times
-    assert view_snapshot(make_learner()).elo == 0
 
 
 @pytest.mark.parametrize(

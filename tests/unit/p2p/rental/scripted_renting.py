@@ -69,7 +69,7 @@ class ScriptedCluster:
         self.has_role = True
         self.is_handover_done = True
         self.paused_games = ()
-        self.final_tests_at = None
+        self.final_tests_at = 0.0
         self.nodes = {
             rental.node_name: RentedNodeActivity(is_heard=True, is_busy=True) for rental in ledger.rentals.values()
         }

@@ -6,17 +6,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.cluster.contacts import GossipObservation
 from managers.rental.deadlines import MachineDeadline
 from managers.state.records.members import RENTER
 from p2p.rental import orphan_shutdown, own_machine
 from p2p.rental.own_machine import Deadline
-from p2p.transport.client.errors import NO_PATH
 from p2p.transport.client.signed_calls import CallError, CallRefusedError
 from tests.support.system.threadless_loop import loop_time, threadless
 
 ORDER = {"RENTAL_LOST_MINUTES": "30", "RENTAL_FIRST_SECONDS": "600"}
-SET_UP_BY_HAND = {"CONTAINER_ID": "7", "CONTAINER_API_KEY": "key", "RENTAL_LOST_MINUTES": "30"}
 
 
 class Clocks:
@@ -43,17 +40,10 @@ class Machine:
     def __init__(self, folder):
         self.response = MachineDeadline(remaining_s=1800)
         self.lease = SimpleNamespace(node="owner", until=1.0)
-        self.environment = ORDER
-        self.heard = set()
-        self.write_problem = "no voter has responded"
         self.errors = []
         self.done = []
-        state = SimpleNamespace(roles={RENTER: self.lease}, now=0.0, is_guest=lambda node: node == "guest")
-        parts = {"membership": SimpleNamespace(gossip=self), "consensus": self}
-        self._node = SimpleNamespace(state=state, folder=SimpleNamespace(root=folder), **parts)
-
-    def member_observations(self):
-        return {node: GossipObservation(1, is_alive=node in self.heard) for node in ("owner", "guest")}
+        state = SimpleNamespace(roles={RENTER: self.lease}, now=0.0)
+        self._node = SimpleNamespace(state=state, folder=SimpleNamespace(root=folder))
 
     async def request(self, node, *_, **__):
         assert node == "owner"
@@ -70,7 +60,7 @@ class Machine:
 
     async def live(self, minutes):
         """Start the node again, and return what it has done after this time."""
-        (service,) = orphan_shutdown.orphan_watchdog_services(self.environment, self._node, self, self.hand_over)
+        (service,) = orphan_shutdown.orphan_watchdog_services(ORDER, self._node, self, self.hand_over)
         with suppress(TimeoutError):
             async with asyncio.timeout(60 * minutes):
                 await service.run(lambda: None)
@@ -96,7 +86,6 @@ def machine(tmp_path, monkeypatch, clocks):
 async def test_only_a_renewal_postpones_the_deadline_and_a_restart_does_not(machine, response):
     assert await machine.live(40) == []
     machine.response = response
-    machine.heard = {"owner"}
     assert await machine.live(28) == []
     assert await machine.live(1) == ["files", "end"]
 
@@ -110,31 +99,9 @@ async def test_a_machine_that_is_never_renewed_ends_at_its_first_deadline_and_re
     assert machine.done[:4] == ["files", "end", "files", "end"]
 
 
-@threadless
-async def test_a_renter_of_an_earlier_release_keeps_the_machine_while_it_holds_its_role(machine):
-    machine.response = CallRefusedError("owner", 404, "not_found", NO_PATH, {})
-    assert await machine.live(40) == []
-    machine.lease.until = 0.0
-    assert await machine.live(30) == ["files", "end"]
-
-
-@pytest.mark.parametrize(
-    ("heard", "write_problem", "done"),
-    [("owner", "no voter", []), ("nobody", "", []), ("guest", "no voter", ["files", "end"])],
-)
-@threadless
-async def test_a_machine_without_a_deadline_runs_while_it_hears_its_cluster(machine, heard, write_problem, done):
-    machine.environment = SET_UP_BY_HAND
-    machine.response = CallError("owner", "no response")
-    machine.heard = {heard}
-    machine.write_problem = write_problem
-    assert await machine.live(29) == []
-    assert await machine.live(30) == done
-
-
-@pytest.mark.parametrize("missing", SET_UP_BY_HAND)
+@pytest.mark.parametrize("missing", ORDER)
 def test_other_machines_never_shut_down(missing):
-    environment = {name: value for name, value in SET_UP_BY_HAND.items() if name != missing}
+    environment = {name: value for name, value in ORDER.items() if name != missing}
     assert orphan_shutdown.orphan_watchdog_services(environment, None, None, None) == ()
 
 

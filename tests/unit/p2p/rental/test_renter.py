@@ -456,13 +456,12 @@ async def test_machines_are_destroyed_singly_only_after_surviving_a_bulk_request
     assert not cluster.provider.machines
 
 
-@pytest.mark.parametrize(("before", "after"), [(("hex8_2p",), ()), (None, None)])
 @threadless
-async def test_a_pause_that_the_ledger_lacks_is_lifted_if_the_schema_has_pauses(before, after):
+async def test_a_pause_that_the_ledger_lacks_is_lifted():
     cluster = ScriptedCluster()
-    cluster.paused_games = before
+    cluster.paused_games = ("hex8_2p",)
     await cluster.renter.manage_machines()
-    assert cluster.paused_games == after
+    assert cluster.paused_games == ()
 
 
 @pytest.mark.parametrize(("spent_dollars", "requested_at"), [(10, 0), (48, NOW)])

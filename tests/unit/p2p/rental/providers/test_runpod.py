@@ -67,10 +67,10 @@ def test_a_running_machine_is_asked_for_its_ports_once_for_each_start():
     assert first == second
     assert (first.status, first.host, first.started_at) == (MachineStatus.RUNNING, f"EU-RO-1 {GPU}", 1795168860)
     assert first.addresses == {8770: "198.51.100.7:40076"}
-    assert first.dollars_per_hour == pytest.approx(0.73 + 30 * 0.1 / 730)
+    assert first.dollars_per_hour == pytest.approx(0.73 + 10 * 0.1 / 730)
     assert (restarted.status, restarted.addresses) == (MachineStatus.STARTING, {})
     assert (stopped.status, stopped.addresses) == (MachineStatus.STOPPED, {})
-    assert stopped.dollars_per_hour == pytest.approx(20 * 0.2 / 730)
+    assert stopped.dollars_per_hour == 0
     assert [it[0] for it in calls.asked].count(MACHINE) == 2
 
 
