@@ -18,9 +18,9 @@ import numpy as np
 from ringrift_core.evaluation.matches.runner import play_match
 from ringrift_core.evaluation.openings import choose_openings
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.difficulty_levels import LEVEL_NAMES, LEVEL_PREFIX, LEVELS
+from ringrift_core.players.difficulty_levels import LEVEL_NAMES, LEVELS
 from ringrift_core.players.factory import load_agent
-from ringrift_core.players.names import EXPERT_V1
+from ringrift_core.players.names import EXPERT_V1, LEVEL_PREFIX
 
 TABLES = {2: ((0, 1),), 3: ((0, 1, 1), (0, 0, 1)), 4: ((0, 1, 0, 1),)}  # by seats: which of two players sits there
 STEP = (0.65, 0.85)  # share of games that a level is to win against the one below

@@ -23,7 +23,6 @@ from managers.machine.node_folder import NodeFolder
 from managers.state.ports import JobMessage
 from managers.state.records.jobs import Job
 from managers.state.records.tasks import SelfplayTask
-from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry
@@ -121,7 +120,7 @@ def register_random_net(folder: NodeFolder, game: str) -> str:
     torch.manual_seed(1)
     path = folder.root / "net.pth"
     now = datetime.now(UTC)
-    save_checkpoint(path, Net(ConfigKey.parse(game), "nano", NET_VERSION), CheckpointMetadata(1, now.isoformat()))
+    save_checkpoint(path, Net(ConfigKey.parse(game), "nano"), CheckpointMetadata(1, now.isoformat()))
     return ModelRegistry(folder.models).register(path, now).sha256
 
 

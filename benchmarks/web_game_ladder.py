@@ -3,7 +3,7 @@
     python -m benchmarks.web_game_ladder [--games 200] [--results FILE] [GAME ...]
     python -m benchmarks.web_game_ladder --pair 10 control --share-min 0.85
 
-`control` is difficulty 10 of release 0.4.0. Prints JSON, and exits with 1 if a share of wins is below `--share-min`.
+`control` is an exploitable player. Prints JSON, and exits with 1 if a share of wins is below `--share-min`.
 """
 
 import json

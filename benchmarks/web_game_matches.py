@@ -33,9 +33,9 @@ from ringrift_core.serving.web_game.tier_player import TierPlayer
 from ringrift_core.storage import write_atomic
 
 CONCURRENT_GAMES = 64  # an interrupted run loses at most this many unfinished games
-CONTROL = "control"  # the name of difficulty 10 as release 0.4.0 played it, which is known to be exploitable
+CONTROL = "control"  # a player that is known to be exploitable
 CONTROL_TIER = DifficultyTier(temperature=0.3, sims=96, think_time_ms=16_000, considered=8)
-UNCHECKED = "unchecked"  # difficulty 10 without its check for winning replies, as in release 0.5.0
+UNCHECKED = "unchecked"  # difficulty 10 without its check for winning replies
 TIERS = {str(number): tier for number, tier in LADDER.items()}
 TIERS |= {CONTROL: CONTROL_TIER, UNCHECKED: replace(LADDER[10], checked_replies=0)}
 DIFFICULTIES = tuple(TIERS)

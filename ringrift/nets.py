@@ -7,7 +7,6 @@ from pathlib import Path
 import numpy as np
 import torch
 
-from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.game import Board, Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
@@ -32,7 +31,7 @@ class Prediction:
 
 def new_net(game: str, size: str = "nano") -> Net:
     """Create a net with random weights. `size` is a name or BLOCKSxCHANNELS."""
-    return Net(ConfigKey.parse_typed(game), normalize_keyword(size), NET_VERSION)
+    return Net(ConfigKey.parse_typed(game), normalize_keyword(size))
 
 
 def load_net(path: str | Path, game: str | None = None) -> Net:

@@ -1,7 +1,7 @@
 """The exception tree, by who is at fault.
 
 RingriftError
-    RulesError        the caller broke a rule of the game; programs of all releases catch the next four as this
+    RulesError        the caller broke a rule of the game; also the base of the next four
         InvalidArgumentError   the caller passed a value that is invalid
         PreconditionError      the request is valid, but the present state does not allow it
         InvalidPeerDataError   another node sent something invalid

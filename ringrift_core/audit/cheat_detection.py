@@ -16,8 +16,8 @@ LATER_SHARE = 1 / 16  # the same share once it is no longer new
 AUDITABLE_PER_GAME_MIN = 0.1
 COVERAGE_GAMES = 100  # low coverage is reported only after this many games, since fewer may show it by chance
 LOW_COVERAGE = (
-    "too few of its samples can be compared with its net. It runs a release before 0.4.0 (upgrade it), searches with "
-    "very many simulations, or attributes nearly all its moves to earlier nets"
+    "too few of its samples can be compared with its net. It searches with very many simulations, or attributes nearly "
+    "all its moves to earlier nets"
 )
 NO_COUNTS = (0, 0)
 ALARM = 2.5  # log likelihood ratio at which a CUSUM chart calls for a larger sample

@@ -17,13 +17,12 @@ import numpy.typing as npt
 
 from ringrift_core.audit.cheat_detection import LAST_SAMPLES, AuditCounts, NearerFarther
 from ringrift_core.errors import RulesError, StorageError
-from ringrift_core.game.batch import GameBatch, Uint16Array
+from ringrift_core.game.batch import Uint16Array
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
 from ringrift_core.search.evaluator import Evaluator, Float32Array, NoisyEvaluator
 from ringrift_core.search.factory import create_search
 from ringrift_core.search.settings import AnySettings, GumbelSettings, default_settings
-from ringrift_core.search.win_finder import is_small_enough_to_solve, override_with_wins
 from ringrift_core.selfplay.played_game import FULL, OPENING
 from ringrift_core.selfplay.samples import Samples
 from ringrift_core.selfplay.shard_arrays import IntArray, counts_to_offsets, dequantize_policy, quantize_policy
@@ -151,9 +150,6 @@ class _RepeatSearchResults:
         slots = np.arange(count)
         search.begin(slots, samples.states, np.full(count, sims), rng.integers(1, LEHMER_MODULUS, count))
         roots = search.run(evaluator, slots)
-        if shard.manifest.header.search.get("find_wins") and is_small_enough_to_solve(key):
-            batch = GameBatch(search.board, GameBatch.start(key, 1).variant, samples.states)
-            roots = override_with_wins(roots, batch, slots)
 
         # Round the policy targets as a shard does, so that they are comparable with the stored ones.
         packed = quantize_policy(roots.target, samples.offsets)

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import torch
 
+from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.formats.checkpoint import load_checkpoint, save_checkpoint
@@ -16,15 +17,9 @@ from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_cost import count_parameters
 from ringrift_core.nn.overflow_check import require_finite_outputs
 from ringrift_core.nn.weight_transfer import adapt_net_to_game, grow_net, upgrade_net_version
-from ringrift_core.players.names import (
-    EXPERT,
-    EXPERT_V2,
-    EXPERTS,
-    expert_net_path,
-    net_file_path,
-    normalize_player_name,
-)
+from ringrift_core.players.names import EXPERT, EXPERTS, expert_net_path, net_file_path, normalize_player_name
 from ringrift_core.text_normalization import normalize_keyword
+from ringrift_core.training.stages import count_checkpoint_draws
 
 
 def create_net_file(
@@ -32,8 +27,7 @@ def create_net_file(
 ) -> str:
     """Write a net with random weights, or with those of the net in `start`; refuses to overwrite a file.
 
-    `size` defaults to that of the net in `start`, or nano. `version` defaults to that net's, or 1, which every release
-    reads and training converts.
+    `size` defaults to that of the net in `start`, or nano. `version` defaults to the newest.
     """
     key = ConfigKey.parse(game)
     if path.exists():
@@ -42,20 +36,21 @@ def create_net_file(
     torch.manual_seed(seed)
     source = None if start is None else load_checkpoint(net_file_path(start, key))
     if source is None:
-        net = Net(key, normalize_keyword(size or "nano"), version or 1)
+        net = Net(key, normalize_keyword(size or "nano"), version or NET_VERSION)
     elif version is not None and version < source.net.arch.version:
         raise InvalidArgumentError(
             f"{start} has net version {source.net.arch.version} and cannot be converted to an older one"
         )
     else:
-        net = upgrade_net_version(adapt_net_to_game(source.net, key), version or 1)
+        net = upgrade_net_version(adapt_net_to_game(source.net, key), version or NET_VERSION)
         net = grow_net(net, normalize_keyword(size)) if size else net
 
+    draws = 0 if source is None else count_checkpoint_draws(source.net.key, source.sha256, source.head)
     metadata = CheckpointMetadata(
         version=0,
         trained_at=datetime.now(UTC).isoformat(timespec="seconds"),
         parent=None if source is None else source.sha256,
-        train={"steps": 0, "seed": seed},
+        train={"steps": 0, "seed": seed, "draws": draws},
     )
     digest = save_checkpoint(path, net, metadata)
     weights = "random weights" if source is None else f"the weights of a net for {source.net.key}"
@@ -80,13 +75,9 @@ def describe_checkpoint(path: Path, *, as_json: bool) -> str:
 
 
 def export_net_file(path: Path, source: Path | None, game: str | None) -> str:
-    """Export the net in `source`, which must be for `game` if that is given.
-
-    The default is the last expert of net version 1, because released programs feed its inputs to the exported file.
-    """
+    """Export the net in `source`, which must be for `game` if that is given. The default is the expert."""
     key = None if game is None else ConfigKey.parse_typed(game)
-    name = EXPERT_V2 if source is None else normalize_player_name(str(source))
-    note = f" ({name}; `--from {EXPERT}` gives a stronger net with more inputs)" if source is None else ""
+    name = EXPERT if source is None else normalize_player_name(str(source))
     if source is None or (name in EXPERTS and not source.is_file()):
         if key is None:
             raise InvalidArgumentError("choose a net with --from NET.pth, or the expert of a game with --game")
@@ -95,4 +86,4 @@ def export_net_file(path: Path, source: Path | None, game: str | None) -> str:
     require_finite_outputs(source, checkpoint.net)
     export_net(checkpoint, path)
     net = checkpoint.net
-    return f"wrote {path}: {net.arch.name} net for {net.key}, version {checkpoint.head.version}{note}"
+    return f"wrote {path}: {net.arch.name} net for {net.key}, version {checkpoint.head.version}"

@@ -16,10 +16,11 @@ from ringrift_core.commands.worker_processes import CUDA_DEVICE, SIGNAL_EXIT_BAS
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.spec import OpponentSpec, SelfplaySpec, format_validation_error
-from ringrift_core.players.factory import load_evaluator
-from ringrift_core.players.names import NET_FREE_DIGESTS
+from ringrift_core.players.factory import load_evaluator, load_named_checkpoint
+from ringrift_core.players.names import NET_FREE_DIGESTS, normalize_player_name
 from ringrift_core.storage import make_writable_folder
 from ringrift_core.system.resources import usable_cores
+from ringrift_core.training.stages import choose_stage, count_checkpoint_draws
 
 SEED_BITS = 48
 SUMMED_FIELDS = (
@@ -69,7 +70,8 @@ def split_among_processes(spec: SelfplaySpec, processes: int) -> list[SelfplaySp
 def run_selfplay_command(
     options: dict[str, Any], *, seed: int | None, opponents: list[str], processes: int | None, as_json: bool
 ) -> int:
-    """Run the command; returns its exit code."""
+    """Run the command; returns its exit code. Options that are None keep their defaults."""
+    options = {name: value for name, value in options.items() if value is not None}
     device = str(options.get("device", "auto")).strip().lower()
     if CUDA_DEVICE.fullmatch(device):  # a worker sees only the GPU that it is to use
         options = {**options, "device": "cuda"}
@@ -92,6 +94,8 @@ def run_selfplay_command(
     make_writable_folder(spec.out)
     uses_net = any(evaluator.sha256 not in NET_FREE_DIGESTS for evaluator in evaluators)
     gpus = worker_gpus(device) if uses_net else ()
+    if evaluators[0].sha256 not in NET_FREE_DIGESTS:
+        spec = apply_recipe_search(spec, key)
     del evaluators  # the workers need the memory
 
     cores = 1 if spec.deterministic else usable_cores()
@@ -113,6 +117,7 @@ def run_selfplay_command(
         "game": spec.game,
         "model": spec.model,
         "sims": spec.sims,
+        "search": spec.search_version,
         "seed": spec.seed,
         "out": str(spec.out),
         "devices": sorted(totals.devices),
@@ -120,6 +125,16 @@ def run_selfplay_command(
     }
     print(json.dumps(result) if as_json else format_summary(result))
     return SIGNAL_EXIT_BASE + workers.signal if workers.signal else 0
+
+
+def apply_recipe_search(spec: SelfplaySpec, key: ConfigKey) -> SelfplaySpec:
+    """Give a spec the search that a cluster would use for its net, except for what the user has set."""
+    checkpoint = load_named_checkpoint(normalize_player_name(spec.model), key)
+    stage = choose_stage(count_checkpoint_draws(key, checkpoint.sha256, checkpoint.head))
+    defaults: dict[str, Any] = {"search_version": stage.search_version, "sims": stage.sims}
+    if not spec.model_fields_set & {"sims", "cheap_sims"}:
+        defaults["full_share"] = 1.0
+    return spec.model_copy(update={name: defaults[name] for name in defaults.keys() - spec.model_fields_set})
 
 
 def parse_opponent(text: str) -> OpponentSpec:

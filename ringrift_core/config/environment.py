@@ -19,7 +19,7 @@ from urllib.parse import urlsplit
 
 COUNT_DIGITS_MAX = 9
 PORT_DIGITS_MAX = 5
-PORT_MAX = 65_534  # nodes of release 4229e15 also need the next port, and reject a peer with a higher one
+PORT_MAX = 65_535
 SECONDS_MAX = 86_400
 SIMILARITY_MIN = 0.8  # an unknown name at least this similar counts as misspelt; 1 is equality
 SHOWN_CHARS_MAX = 60  # longest value that a message shows in full

@@ -31,7 +31,6 @@ from ringrift_core.config.yaml_coercion import coerce_entry
 PROFILES = Path(__file__).parents[2] / "config" / "profiles"
 COMMAND_LINE = "command line"
 DEFAULT = "default"
-FIND_WINS_IGNORED = "selfplay.find_wins is ignored, because it slowed learning; remove it from your settings"
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,7 +108,6 @@ def load_settings(
         *_override_warnings(file_entries, variable_entries),
         *_override_warnings(conf.settings, variable_entries),
         *env.environment_warnings({name: text for name, text in variables.items() if name not in old_names}),
-        *([FIND_WINS_IGNORED] if settings.selfplay.find_wins else []),
     )
     file_paths = entries if "profile" in file_entries and "profile" not in cli_entries else file_entries
     file_keys = tuple(path for path in file_paths if path not in variable_entries and path not in cli_entries)

@@ -99,7 +99,7 @@ class NodeSettings(SettingsSection):
         default=NODE_PORT,
         ge=0,
         le=PORT_MAX,
-        description="node port; consensus uses this port + 1; 0: no port (`ringrift-p2p`: any free port)",
+        description="node port; 0: no port (`ringrift-p2p`: any free port)",
     )
     peers: Annotated[tuple[Address, ...], BeforeValidator(validate_peers)] = Field(
         default=(),

@@ -55,7 +55,6 @@ KEYS_BY_SCOPE: Mapping[SettingScope, Mapping[str, str]] = {
         "node": "node_id data_dir cores disk_floor_gb disable_local_tasks coordinator metrics_port health_port "
         "admin_token_file cluster_token_file tls_cert tls_key host port peers advertise public_url bootstrap_expect "
         "allowed_hosts initial_schema spot non_voter swim_enabled raft_enabled",
-        "selfplay": "find_wins",
         "training": "bootstrap_threads",
         "promotion": "sync_staging staging_dir",
         "jobs": "stop_seconds",

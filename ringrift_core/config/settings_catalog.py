@@ -10,7 +10,6 @@ from typing import Any
 
 from pydantic_core import PydanticUndefined
 
-from ringrift_core.config.auto_value import serialize_auto
 from ringrift_core.config.compat.retired_sections import RETIRED_SECTIONS
 from ringrift_core.config.environment import ConfigError, format_for_message
 from ringrift_core.config.schema import ALIASES, CONFIGURATIONS, Settings
@@ -59,11 +58,11 @@ def format_yaml_value(value: object) -> str:
 
 
 def get_setting(settings: Settings, path: str) -> object:
-    """The value of a setting; `auto` is plain text, so it differs from every number."""
+    """The value of a setting, by its dotted path."""
     value: object = settings
     for name in path.split("."):
         value = getattr(value, name)
-    return serialize_auto(value)
+    return value
 
 
 def unknown_setting_error(path: str) -> ConfigError:

@@ -13,7 +13,6 @@ from urllib.parse import urlsplit
 from pydantic import AfterValidator, BeforeValidator, Field, SecretStr, model_validator
 
 from ringrift_core.config.address_parsing import parse_private_network
-from ringrift_core.config.auto_value import AutoNumberAnnotation
 from ringrift_core.config.field_types import Folder, NetSize, NetVersion
 from ringrift_core.config.hyperparameters import Hyperparameters
 from ringrift_core.config.net_sizes import NET_VERSION
@@ -47,7 +46,7 @@ class SelfplaySettings(SettingsSection):
     bootstrap_sims: int = Field(
         default=0, ge=0, le=100_000, description="simulations per decision before the first net; 0: no search"
     )
-    sims: Annotated[Sims | Literal["auto"], AutoNumberAnnotation(16)] = Field(
+    sims: Sims | Literal["auto"] = Field(
         default="auto",
         description="simulations per decision in a full search; auto: the plan chooses it",
     )
@@ -84,7 +83,6 @@ class SelfplaySettings(SettingsSection):
         le=1000,
         description="weight of values in the policy targets of search version 2; less is softer; null: the default",
     )
-    find_wins: bool = Field(default=False, description="accepted and ignored, because it slowed learning")
     minutes_per_job: float = Field(default=10, gt=0, le=1440, description="length of a job")
     previous_share: float = Field(default=0, ge=0, le=1, description="share of games against the previous champion")
     heuristic_share: float = Field(default=0, ge=0, le=1, description="share of selfplay against the heuristic")
@@ -165,11 +163,11 @@ class TrainingSettings(Hyperparameters, SettingsSection):
     bootstrap_steps: int = Field(
         default=300, ge=0, le=10_000_000, description="steps in the first training run; 0: as many as the data allows"
     )
-    steps: Annotated[Steps | Literal["auto"], AutoNumberAnnotation(300)] = Field(
+    steps: Steps | Literal["auto"] = Field(
         default="auto",
         description="steps per later training run; auto: the plan chooses it; 0: as many as the data allows",
     )
-    batch_size: Annotated[BatchSize | Literal["auto"], AutoNumberAnnotation(256)] = Field(
+    batch_size: BatchSize | Literal["auto"] = Field(
         default="auto", description="samples per step; auto: the plan chooses it"
     )
     ema_decay: float = Field(
@@ -386,16 +384,14 @@ class SchedulerSettings(SettingsSection):
 
 
 Gigabytes = Annotated[float, Field(gt=0, le=10_000)]
-MemoryGb = Annotated[Gigabytes | Literal["auto"], AutoNumberAnnotation(4.0)]
+MemoryGb = Gigabytes | Literal["auto"]
 
 
 class JobMemoryLimits(SettingsSection):
     """Memory at which a job is stopped, by its kind; auto: what its cores have of the machine's, and at least 4 GB."""
 
     selfplay: MemoryGb = Field(default="auto", description="memory limit for a selfplay job")
-    training: Annotated[Gigabytes | Literal["auto"], AutoNumberAnnotation(8.0)] = Field(
-        default="auto", description="memory limit for a training run; auto: at least 8 GB"
-    )
+    training: MemoryGb = Field(default="auto", description="memory limit for a training run; auto: at least 8 GB")
     gauntlet: MemoryGb = Field(default="auto", description="limit for a gauntlet")
     part: MemoryGb = Field(default="auto", description="memory limit for a part of a gauntlet that another node runs")
     canary: MemoryGb = Field(default="auto", description="memory limit for a canary")
@@ -418,7 +414,7 @@ class JobSettings(SettingsSection):
     memory_gb_max: JobMemoryLimits = Field(
         default=JobMemoryLimits(), description="memory usage at which a job is stopped"
     )
-    gpu_slots_per_device: Annotated[GpuSlots | Literal["auto"], AutoNumberAnnotation(1)] = Field(
+    gpu_slots_per_device: GpuSlots | Literal["auto"] = Field(
         default="auto",
         description="number of jobs that may share a GPU; auto: one for selfplay, beside training and matches",
     )

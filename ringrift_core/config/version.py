@@ -20,7 +20,7 @@ GIT_VARIABLES = ("PATH", "HOME", "LD_LIBRARY_PATH")  # git inherits only these, 
 
 @cache
 def full_version() -> str:
-    """The version with the commit as its local part (PEP 440), such as `0.5.0+g1a2b3c4d` or `0.4.0+unknown`."""
+    """The version with the commit as its local part (PEP 440), such as `1.2.3+g1a2b3c4d` or `1.2.3+unknown`."""
     commit = read_commit(ROOT)
     return f"{VERSION}+g{commit[:COMMIT_CHARS]}" if commit else f"{VERSION}+unknown"
 

@@ -21,8 +21,7 @@ from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
 
 NEWEST_BOOK = 2
-# The book version that gauntlets and canaries use with each search version. Search 1 keeps the book of earlier
-# releases.
+# The book version that gauntlets and canaries use with each search version. Stored matches depend on it.
 BOOK_BY_SEARCH = {1: 1, 2: 2}
 FOLDER = "books"
 # SHA-256 by file stem. A changed book needs a new version, because stored matches refer to openings by number.

@@ -32,7 +32,7 @@ Digest = Annotated[str, Field(pattern="^[0-9a-f]{64}$")]
 Stem = Annotated[str, Field(pattern=f"^[0-9a-f]{{{STEM_DIGITS}}}$")]
 Label = Annotated[str, Field(min_length=1, max_length=200)]
 GameName = Annotated[str, AfterValidator(_check_config_key)]
-# Version 1 is not written, so that its records have the bytes that earlier releases read and write.
+# Version 1 is left out. A stored record is named by the digest of its bytes, so they must not change.
 SearchVersion = Annotated[int, Field(ge=1, le=NEWEST_SEARCH, exclude_if=lambda version: version == 1)]
 
 

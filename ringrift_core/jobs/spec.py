@@ -88,7 +88,6 @@ class SelfplaySpec(BaseSpec):
     full_share: Annotated[float, Field(gt=0, le=1)] | None = None  # None: 1 below 32 simulations, else 0.3
     opening_max: Annotated[int, Field(ge=0, le=1000)] = 6
     drawn_decisions: Annotated[int, Field(ge=0)] = 20
-    find_wins: bool = False  # accepted and ignored
     search_version: SearchVersion = 1  # applies only if `model` is a net
     target_weight: Annotated[float, Field(gt=0, le=1000)] | None = None  # for search version 2; None: its default
     opponents: tuple[OpponentSpec, ...] = ()

@@ -20,6 +20,7 @@ import numpy as np
 import torch
 import torch.distributed as dist
 
+from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.errors import DivergedError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
@@ -61,8 +62,10 @@ from ringrift_core.training.replay_window.window_builder import (
 )
 from ringrift_core.training.run_files import run_folder
 from ringrift_core.training.run_files.metrics_writer import MetricsWriter
+from ringrift_core.training.run_files.state_migration import migrate_trainer_state
 from ringrift_core.training.run_files.train_state import TrainState, read_train_state, write_train_state
 from ringrift_core.training.sample_reuse import plan_training_steps, spent_sample_budget
+from ringrift_core.training.stages import count_checkpoint_draws
 from ringrift_core.training.trainer import Trainer, TrainerSettings
 
 LOG_EVERY = 50  # steps between two lines of the metrics file
@@ -118,7 +121,7 @@ class TrainingSession:
         self._steps = self._plan_steps(self._window)
         settings = TrainerSettings(steps=self._steps, ema=spec.ema, **spec.hyperparameters)
         self._stream = self._make_sample_stream(self._window)
-        self._builder = BatchTensorBuilder(self._key, self._device, self._net.arch.version)
+        self._builder = BatchTensorBuilder(self._key, self._device)
 
         tuned = self._tune_precision_threads()
         alone_on_cores = rank.world_size == 1 and self._device.type == "cpu"
@@ -401,9 +404,8 @@ class TrainingSession:
 
         Raises StorageError if the existing file describes a different run.
         """
-        settings = self._spec.model_dump(mode="json", exclude={*run_folder.CHANGEABLE_FIELDS, "net_version"})
-        if self._net.arch.version > 1:  # earlier releases can continue a run without this field
-            settings["net_version"] = self._net.arch.version
+        settings = self._spec.model_dump(mode="json", exclude={*run_folder.CHANGEABLE_FIELDS, "rival"})
+        settings["net_version"] = NET_VERSION
         fields = {
             "form": "ringrift.run/1",
             "spec": settings,
@@ -441,7 +443,7 @@ class TrainingSession:
         if self._rank.is_main and state.run != self._identity:
             raise StorageError(f"{path} belongs to another run; choose another folder")
         try:
-            self.trainer.load_state_dict(state.trainer)
+            self.trainer.load_state_dict(migrate_trainer_state(state.trainer, self.trainer))
         except (LookupError, RuntimeError, ValueError, TypeError, AttributeError) as error:
             reason = str(error).splitlines()[0] if str(error) else type(error).__name__
             raise StorageError(
@@ -451,18 +453,17 @@ class TrainingSession:
         self.report("resumed")
 
     def _build_initial_net(self) -> Net:
-        """Return the parent's net in the spec's size and version, or a new net if there is no parent.
+        """Return the parent's net in the spec's size and the newest version, or a new net if there is no parent.
 
         New weights come from the run's seed, so they are the same on all ranks and after a restart.
         """
         size = self._spec.size
         parent = self._parent
-        version = self._spec.net_version or run_folder.run_or_newest_net_version(self._spec.out)
         with torch.random.fork_rng(devices=[]):
             torch.manual_seed(self._spec.seed)
             if parent is None:
-                return Net(self._key, size or "", version)
-            net = upgrade_net_version(parent.net, version)
+                return Net(self._key, size or "")
+            net = upgrade_net_version(parent.net, NET_VERSION)
             return net if size is None else grow_net(net, size)
 
     def _candidate_metadata(self, validation: dict[str, float]) -> CheckpointMetadata:
@@ -473,6 +474,7 @@ class TrainingSession:
         earlier_samples = spent_sample_budget(
             lineage_samples_trained(parent), self._samples_generated(window), spec.passes
         )
+        earlier_draws = 0 if parent is None else count_checkpoint_draws(self._key, parent.sha256, parent.head)
         return CheckpointMetadata(
             version=1 if parent is None else parent.head.version + 1,
             trained_at=datetime.now(UTC).isoformat(timespec="seconds"),
@@ -491,6 +493,7 @@ class TrainingSession:
                 "steps": self._steps,
                 "samples": samples,
                 "samples_total": earlier_samples + samples,
+                "draws": earlier_draws + samples,
                 **{name: getattr(spec, name) for name in ("batch", "learning_rate", "ema", "seed", "root_share")},
                 "validation": validation,
             },

@@ -15,6 +15,7 @@ import torch
 import torch.nn.functional as F  # noqa: N812 - its usual name
 from torch import Tensor, nn
 
+from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
@@ -281,7 +282,7 @@ class PolicyHead(nn.Module):
 class Net(nn.Module):
     """The net of one configuration (board type and number of players)."""
 
-    def __init__(self, key: ConfigKey, arch: str, version: int = 1) -> None:
+    def __init__(self, key: ConfigKey, arch: str, version: int = NET_VERSION) -> None:
         super().__init__()
         self.key = key
         self.arch = NetArch.parse(arch, version)
@@ -310,7 +311,7 @@ class Net(nn.Module):
     def load_state_dict(self, state_dict: Mapping[str, Any], strict: bool = True, assign: bool = False) -> Any:  # noqa: ANN401, FBT001, FBT002 - as in nn.Module
         """Load weights as any module does. If they are those of another version of this net, it takes that version.
 
-        A state dict does not name its version, and that of `expert` may change with a release.
+        A stored state dict does not name its version.
         """
         planes = getattr(state_dict.get("stem.cells.weight"), "shape", ())[1:]
         for version, inputs in input_features.CELL_INPUTS.items():

@@ -21,9 +21,9 @@ from ringrift_core.play.recorded_game import SearchSummary
 from ringrift_core.play.schemas import HintResponse
 from ringrift_core.play.winning_line import extend_winning_line
 from ringrift_core.players.baselines import Player
-from ringrift_core.players.difficulty_levels import LEVEL_PREFIX, find_level
+from ringrift_core.players.difficulty_levels import find_level
 from ringrift_core.players.factory import NamedEvaluator, build_player, load_move_evaluator
-from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, EXPERT_V1
+from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, EXPERT_V1, LEVEL_PREFIX
 from ringrift_core.players.policy_player import create_level_player
 from ringrift_core.players.search_player import SearchPlayer
 from ringrift_core.players.variety import choose_varied_decision, widen_root

@@ -10,7 +10,7 @@ from typing import Literal
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.ladder import RATED_PLAYERS
-from ringrift_core.players.names import LEVEL_PREFIX as LEVEL_PREFIX  # noqa: PLC0414 - released under this module
+from ringrift_core.players.names import LEVEL_PREFIX
 
 LevelName = Literal["beginner", "novice", "intermediate", "advanced", "champion"]
 CHAMPION = "champion"  # the highest level; it plays with the strongest available net, so it is not in LEVELS

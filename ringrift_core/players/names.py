@@ -49,10 +49,10 @@ BUILT_IN_PLAYERS = {  # the weakest first
     "heuristic": BuiltInPlayerInfo("heuristic-v1", HEURISTIC_V1_DIGEST),
 }
 EXPERT = "expert"  # the best net that comes with RingRift, for every game; a release may improve it
-EXPERT_V1 = "expert-v1"  # the expert of 0.3.0; it never changes, because the levels are calibrated with it
-EXPERT_V2 = "expert-v2"  # the expert of 0.4.0; it never changes, because the ladder is measured with it
-EXPERT_V3 = "expert-v3"  # the expert of 0.5.0; it never changes, because stored ratings refer to it
-EXPERT_V4 = "expert-v4"  # the expert of 0.6.0; likewise
+EXPERT_V1 = "expert-v1"  # never changes, because the levels are calibrated with it
+EXPERT_V2 = "expert-v2"  # never changes, because the ladder is measured with it
+EXPERT_V3 = "expert-v3"  # never changes, because stored ratings refer to it
+EXPERT_V4 = "expert-v4"  # likewise
 VERSIONED_EXPERTS = (EXPERT_V1, EXPERT_V2, EXPERT_V3, EXPERT_V4)
 NEWEST_EXPERT = EXPERT_V4  # what `expert` means in this release; its new nets must be on the ladder first
 EXPERTS = (EXPERT, *VERSIONED_EXPERTS)

@@ -9,7 +9,8 @@ import numpy as np
 
 from ringrift_core.game.batch import GameBatch, IntArray, RaggedIds
 from ringrift_core.players.baselines import Player, argmax_legal_ids, to_evaluator_input
-from ringrift_core.players.difficulty_levels import LEVEL_PREFIX, LEVEL_SEARCH, DifficultyLevel
+from ringrift_core.players.difficulty_levels import LEVEL_SEARCH, DifficultyLevel
+from ringrift_core.players.names import LEVEL_PREFIX
 from ringrift_core.players.search_player import SearchPlayer
 from ringrift_core.search.evaluator import Evaluator, Float32Array
 from ringrift_core.search.settings import default_settings

@@ -44,7 +44,7 @@ def admit_net(models: Path, path: Path, key: ConfigKey | None, now: datetime) ->
 def recheck_and_register(models: Path, path: Path, key: ConfigKey, now: datetime) -> AdmittedNet:
     """Like `admit_net`, but check the outputs even if the net is already registered.
 
-    Releases up to 0.3.0 register nets without that check.
+    A stored registry may hold nets that have never had that check.
     """
     from ringrift_core.nn.formats.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
     from ringrift_core.nn.overflow_check import require_finite_outputs  # noqa: PLC0415

@@ -1,6 +1,6 @@
 """Settings of both search versions, for matches and selfplay; their type selects the version. Loads no kernels.
 
-Stored results name a version and rely on its defaults, so a released default changes only with a new version.
+Stored results name a version and rely on its defaults, so a default changes only with a new version.
 """
 
 import math

@@ -1,11 +1,10 @@
-"""Decides whether, and by which decisions, the mover can win in this turn, and corrects a search that missed it.
+"""Decides whether, and by which decisions, the mover can win in this turn.
 
 Such a win often needs one of 150 placements and then one of 15 moves. A short search finds it only if the net expects
 it, and the net learns to expect only what the search has found (docs/design/search.md#the-turn-solver).
 """
 
 from collections.abc import Iterable
-from dataclasses import replace
 from functools import cache
 from threading import local
 
@@ -15,11 +14,9 @@ import numpy.typing as npt
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game import Board, GameBatch, geometry
 from ringrift_core.game.batch import Int16Array, IntArray
-from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import jit
 from ringrift_core.game.state_vector import scratch_length, state_length
 from ringrift_core.search.allocation import Allocate, as_kernel_args, count_decisions_max
-from ringrift_core.search.gumbel import RootResults
 from ringrift_core.search.kernels import bitboard, solver_claims, solver_frames
 from ringrift_core.search.kernels.turn_solver import WIN, SolverArrays, solve_turns
 from ringrift_core.search.kernels.winning_decisions import mark_winning_decisions
@@ -29,7 +26,6 @@ EFFORT_MAX = 1 << 20
 DEPTH_MAX = 64  # most decisions of a turn that the solver follows with the full rules
 WIN_DEPTH_MAX = 12  # most decisions of a turn that `winning_decision_mask` follows
 TRIES_MAX = 128  # positions that it tries per decision; chain captures and orders of regions can have millions
-WIN_SURPRISE = 10.0  # nats; gives these rare samples the highest weight in training
 # Largest board to solve at every decision; a turn on a large one takes about a hundred times as long.
 WIN_CELLS_MAX = 64
 KEPT_EFFORT_MAX = 1 << 14  # the arrays for a larger effort are freed after each call
@@ -90,11 +86,6 @@ def get_thread_solver(board: Board, players: int, effort: int) -> SolverArrays:
     return solvers[key]
 
 
-def is_small_enough_to_solve(key: ConfigKey) -> bool:
-    """Whether the board is small enough to look for a win within the turn at every decision."""
-    return Board.of(key.board_type).cell_count <= WIN_CELLS_MAX
-
-
 def winning_decision_mask(batch: GameBatch, rows: IntArray) -> npt.NDArray[np.bool_]:
     """For each id of `batch.legal(rows)`, whether a win in this turn was found after it."""
     legal = batch.legal(rows)
@@ -114,30 +105,6 @@ def winning_decision_mask(batch: GameBatch, rows: IntArray) -> npt.NDArray[np.bo
         jit.as_kernel_arg(wins),
     )
     return wins.view(np.bool_)
-
-
-def override_with_wins(roots: RootResults, batch: GameBatch, rows: IntArray) -> RootResults:
-    """Correct the search results of those games in which the mover can win in this turn.
-
-    Their policy target becomes uniform over the winning decisions, and the one that the search liked best is played.
-    """
-    wins = winning_decision_mask(batch, rows)
-    offsets = roots.legal.offsets
-    target = roots.target.copy()
-    values = roots.values.copy()
-    surprise = roots.surprise.copy()
-    best = roots.best.copy()
-    drawn = roots.drawn.copy()
-
-    has_win = np.logical_or.reduceat(wins, offsets[:-1])
-    for i in np.flatnonzero(has_win):
-        span = slice(offsets[i], offsets[i + 1])
-        best_win = np.where(wins[span], target[span], -1).argmax()
-        best[i] = drawn[i] = roots.legal.ids[span][best_win]
-        target[span] = wins[span] / wins[span].sum()
-        values[i] = np.arange(1, values.shape[1] + 1) == batch.deciding_agents(rows[i : i + 1])
-        surprise[i] = 0 if wins[span].all() else WIN_SURPRISE
-    return replace(roots, target=target, values=values, surprise=surprise, best=best, drawn=drawn)
 
 
 @cache

@@ -109,7 +109,7 @@ class ShardManifest:
 
     @property
     def may_have_older_net_samples(self) -> bool:
-        """Whether any of its samples may come from an earlier net, as in the shards of releases before 0.4.0."""
+        """Whether any of its samples may come from an earlier net, because it does not record its takeovers."""
         return self.takeovers is None and self.searched_by_net
 
     def to_json(self) -> bytes:
@@ -119,7 +119,7 @@ class ShardManifest:
             raise InvariantError("created_at needs a time zone")
         players = [asdict(player) for player in header.players]
         if self.takeovers is not None:
-            players[0]["takeovers"] = self.takeovers  # earlier releases reject unknown keys at the top level
+            players[0]["takeovers"] = self.takeovers
         data = {
             "schema": SCHEMA,
             "version": MERGED_VERSION if self.parts else VERSION,

@@ -4,7 +4,6 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 
-from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.autotune import inference_settings
@@ -38,7 +37,7 @@ class EvaluatorCache:
             cuda_devices.set_current_gpu(self._device)
         self._retired: list[NetEvaluator] = []  # evaluators of earlier champions, kept until their searches end
         self._loaded: dict[tuple[ConfigKey, str], NamedEvaluator] = {}  # by game and evaluator name
-        self._create_evaluator(Net(ConfigKey("hex8", 2), "nano", NET_VERSION))  # loads kernels before the first request
+        self._create_evaluator(Net(ConfigKey("hex8", 2), "nano"))  # loads kernels before the first request
 
     def get_for_move(self, spec: ResolvedMoveRequest) -> NamedEvaluator:
         """Return the evaluator for a move request. Raises StorageError as `get` does."""

@@ -44,14 +44,12 @@ class CpuGradients:
         self._packer = ParameterPacker(self._layout)
         self._memories: list[ThreadMemory] = []
         ownership_plane = net.policy.out.out_features
-        if net.arch.version == 1:
-            self._settings = HeadSettings(ownership_plane, centred_units=0, slope=0.0)
-        else:
-            self._settings = HeadSettings(ownership_plane, net.arch.value_hidden_width, LEAKY_SLOPE)
+        self._settings = HeadSettings(ownership_plane, net.arch.value_hidden_width, LEAKY_SLOPE)
 
         # Each loss is a mean over this many terms per sample.
-        finish_terms = 1 if net.finish is None else net.finish.out_features
-        self._term_counts = np.array([1, 1, net.grid.cells, net.score.out_features, finish_terms], np.float32)
+        assert net.finish is not None, "a net of version 1 is converted before it is trained"
+        self._finish_terms = net.finish.out_features
+        self._term_counts = np.array([1, 1, net.grid.cells, net.score.out_features, self._finish_terms], np.float32)
 
     def compute(
         self, inputs: NetInputs, targets: TrainingTargets, *, ownership_weight: float, score_weight: float
@@ -94,10 +92,6 @@ class CpuGradients:
         count = len(inputs.counts)
         offsets = np.zeros(count + 1, np.int64)
         np.cumsum(inputs.counts.numpy(), out=offsets[1:])
-        if net.finish is None:
-            finish = np.zeros((count, 0), np.float32)
-        else:
-            finish = targets.finish.numpy().reshape(count, net.finish.out_features)
         arrays = {
             "cells": inputs.cells.numpy().reshape(count, -1),
             "features": net.stem.encode_globals(inputs.globals).numpy(),
@@ -110,7 +104,7 @@ class CpuGradients:
             "value": targets.value.numpy().reshape(count, net.key.players),
             "ownership": targets.ownership.numpy().reshape(count, net.grid.cells),
             "score": targets.score.numpy().reshape(count, net.score.out_features),
-            "finish": finish,
+            "finish": targets.finish.numpy().reshape(count, self._finish_terms),
             "scales": scales,
         }
         contiguous: dict[str, Any] = {name: np.ascontiguousarray(array) for name, array in arrays.items()}

@@ -32,16 +32,15 @@ def compute_losses(
     outputs: NetOutputs, inputs: NetInputs, targets: TrainingTargets, *, ownership_weight: float, score_weight: float
 ) -> Losses:
     """Compute the losses of a batch. `outputs` must include the auxiliary heads."""
-    assert outputs.ownership is not None and outputs.score is not None  # noqa: PT018
+    assert outputs.ownership is not None and outputs.score is not None and outputs.finish is not None  # noqa: PT018
     logits = outputs.logits.masked_fill(targets.policy == PADDING, PADDING_LOGIT)
     policy = policy_loss(logits, inputs.counts, targets.policy.clamp(min=0))
     value = -(targets.value * torch.log_softmax(outputs.win, 1)).sum(1).mean()
     ownership = F.cross_entropy(outputs.ownership, targets.ownership)
     score = F.smooth_l1_loss(outputs.score, targets.score)
+    finish = F.binary_cross_entropy_with_logits(outputs.finish, targets.finish)
 
-    total = policy + value + ownership_weight * ownership + score_weight * score
-    if outputs.finish is not None:
-        total = total + FINISH_WEIGHT * F.binary_cross_entropy_with_logits(outputs.finish, targets.finish)
+    total = policy + value + ownership_weight * ownership + score_weight * score + FINISH_WEIGHT * finish
     return Losses(total, policy, value, ownership, score)
 
 

@@ -19,17 +19,13 @@ ITERATIONS = 5
 NORM_MIN = 1e-12
 UPDATE_RMS = 0.2  # root mean square of an update; close to AdamW's, so one learning rate serves both (Liu et al. 2025)
 STACK_MAX = 16  # matrices that are orthogonalised at once; bounds the extra memory
-ADAMW = {
-    "betas": (0.9, 0.999), "eps": 1e-8, "amsgrad": False, "maximize": False, "foreach": None, "capturable": False,
-    "differentiable": False, "fused": None, "decoupled_weight_decay": True,
-}  # fmt: skip
-"""The defaults of torch.optim.AdamW. Saved states include them, because earlier releases load states into AdamW."""
+ADAMW = {"betas": (0.9, 0.999), "eps": 1e-8, "amsgrad": False, "maximize": False}  # as in torch.optim.AdamW
 
 ParamGroup = dict[str, Any]
 
 
 class Muon:
-    """AdamW, except for parameter groups with `muon=True`; its state has the format of torch.optim.AdamW.
+    """AdamW, except for parameter groups with `muon=True`.
 
     It is not a torch.optim.Optimizer: those import torch._dynamo, which takes as long as importing torch itself.
     """
@@ -94,7 +90,7 @@ class Muon:
     def _get_or_init_moments(self, weights: list[Any], *names: str) -> list[list[Tensor]]:
         """Return a list of the weights' step counters, then a list for each named moment. New ones start at zero."""
         for weight in weights:
-            if weight not in self.state:  # AdamW loads only states that have a step
+            if weight not in self.state:
                 step = torch.zeros((), device=self._counter_device)
                 self.state[weight] = {"step": step, **{name: torch.zeros_like(weight) for name in names}}
         return [[self.state[weight][name] for weight in weights] for name in ("step", *names)]

@@ -58,7 +58,7 @@ class TrainerSettings(Hyperparameters):
 
 
 class Trainer:
-    """Trains `net` in place; `average` has the weights to publish."""
+    """Trains `net`, which must be of the newest version, in place; `average` has the weights to publish."""
 
     def __init__(
         self,
@@ -368,18 +368,16 @@ def warmup_cosine_factor(step: int, steps: int) -> float:
 
 
 def parameter_groups(net: Net, weight_decay: float) -> list[dict[str, Any]]:
-    """Group the parameters for the optimiser: Muon trains the hidden layers' matrices, and biases do not decay.
-
-    Nets of version 1 use AdamW alone, so that earlier releases can continue their runs.
-    """
-    hidden_layers = nn.ModuleList([net.stem, net.blocks, net.hidden, net.policy.out] if net.arch.version > 1 else [])
+    """Group the parameters for the optimiser: Muon trains the hidden layers' matrices, and biases do not decay."""
+    hidden_layers = nn.ModuleList([net.stem, net.blocks, net.hidden, net.policy.out])
     matrices = dict.fromkeys(weight for weight in hidden_layers.parameters() if weight.ndim > 1)
     weights = [weight for weight in net.parameters() if weight.ndim > 1 and weight not in matrices]
     biases = [weight for weight in net.parameters() if weight.ndim <= 1]
-    groups = [{"params": weights, "weight_decay": weight_decay}, {"params": biases, "weight_decay": 0.0}]
-    if matrices:
-        groups.append({"params": list(matrices), "weight_decay": weight_decay + MUON_DECAY, "muon": True})
-    return groups
+    return [
+        {"params": weights, "weight_decay": weight_decay},
+        {"params": biases, "weight_decay": 0.0},
+        {"params": list(matrices), "weight_decay": weight_decay + MUON_DECAY, "muon": True},
+    ]
 
 
 def scale_and_detach(losses: Losses, share: float) -> Losses:

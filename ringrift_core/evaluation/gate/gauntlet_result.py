@@ -123,7 +123,7 @@ class GauntletResult(result_files.ResultFileBase):
 
 
 def oldest_format(candidate: MatchAgent, matchups: Sequence[MatchupResult]) -> Format:
-    """The oldest format that can describe a gauntlet, so that as many releases as possible can read it."""
+    """The lowest version of the format that can describe a gauntlet."""
     if any(matchup.opponent in ABLATIONS for matchup in matchups):
         return "ringrift.gauntlet/3"
     agents = [candidate, *(matchup.agent for matchup in matchups)]

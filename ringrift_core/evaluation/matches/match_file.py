@@ -18,7 +18,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.storage import exists, make_folder, read_bounded, write_atomic
 
 UNRATED_FILE = "unrated.txt"
-# The file's first line is "# " and this name. Earlier releases take that line for an unknown match.
+# The file's first line is "# " and this name.
 UNRATED_FORMAT = "ringrift.unrated/1"
 UNRATED_BYTES_MAX = 1 << 24
 MATCH_BYTES_MAX = 1 << 28

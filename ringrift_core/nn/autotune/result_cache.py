@@ -164,7 +164,7 @@ def _read_entry(path: Path, key: str) -> CachedTuning | None:
     match entry:
         case {"measured_at": float(measured_at), "valid_s": float(valid_s)} if 0 <= valid_s <= VALID_S_MAX:
             return CachedTuning(choice, measured_at, valid_s)
-    return CachedTuning(choice)  # older releases and training runs store no times
+    return CachedTuning(choice)  # training runs store no times
 
 
 def _write_entry(path: Path, key: str, tuning: CachedTuning) -> None:

@@ -4,8 +4,7 @@ A GPU builds its own batches, many per launch. It pads their lists, so that all 
 graph can take them (kernels/batches.py). A CPU runs the same kernel, without padding.
 
 Every symmetry preserves the legal decisions. On hex8, eight of the twelve can change which border markers a claim
-takes, but the variety gains more than that error costs. Version 1 keeps to the exact four, so that the runs of earlier
-releases resume unchanged.
+takes, but the variety gains more than that error costs.
 """
 
 import logging
@@ -83,12 +82,11 @@ class BatchTensorBuilder:
     `plan_batches` never uses a GPU, and nor does `build_arrays` unless `builds_on_gpu`.
     """
 
-    def __init__(self, key: ConfigKey, device: torch.device, net_version: int = NET_VERSION) -> None:
+    def __init__(self, key: ConfigKey, device: torch.device) -> None:
         board = Board.of(key.board_type)
         self._board = board
         self._device = device
-        self._fields = len(CELL_INPUTS[net_version].fields)
-        self._symmetries = np.array(board.exact_symmetries if net_version == 1 else range(len(board.symmetries)))
+        self._fields = len(CELL_INPUTS[NET_VERSION].fields)
         self._slots = np.zeros(kernels.LISTS, np.int64)  # the lengths of the padded lists
         self._is_checked = False
         self.builds_on_gpu = torch.zeros(1).to(device).is_cuda
@@ -96,7 +94,7 @@ class BatchTensorBuilder:
 
     def draw_symmetries(self, count: int, rng: np.random.Generator) -> IntArray:
         """Draw a random symmetry of the board for each sample, [samples]."""
-        symmetries: IntArray = self._symmetries[rng.integers(len(self._symmetries), size=count)]
+        symmetries: IntArray = rng.integers(len(self._board.symmetries), size=count)
         return symmetries
 
     def draw_step_symmetries(self, count: int, seed: int, step: int) -> IntArray:

@@ -7,7 +7,6 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, read_bounded, write_atomic
 
@@ -25,9 +24,11 @@ SAVED_BYTES_MAX = 1 << 10
 WINDOW_BYTES_MAX = 1 << 28
 METRICS_BYTES_MAX = 1 << 28
 CHANGEABLE_FIELDS = frozenset({  # fields of a spec that may change when a run is resumed, perhaps on another machine
-    "data", "out", "parent", "registry", "rival", "max_age_hours", "save_every", "device", "precision", "threads",
+    "data", "out", "parent", "registry", "max_age_hours", "save_every", "device", "precision", "threads",
     "rounds", "helps", "group", "recent_window", "window",
 })  # fmt: skip
+# Resuming ignores these too. The saved state shows the version of its net (state_migration.py).
+IGNORED_FIELDS = frozenset({"net_version", "rival"})
 
 
 def parse_immutable_settings(content: bytes) -> object:
@@ -38,7 +39,8 @@ def parse_immutable_settings(content: bytes) -> object:
         return None
     match run:
         case {"spec": dict(spec)}:
-            return run | {"spec": {name: value for name, value in spec.items() if name not in CHANGEABLE_FIELDS}}
+            ignored = CHANGEABLE_FIELDS | IGNORED_FIELDS
+            return run | {"spec": {name: value for name, value in spec.items() if name not in ignored}}
     return run
 
 
@@ -52,18 +54,6 @@ def read_run_settings(path: Path) -> Mapping[str, Any]:
                 settings: Mapping[str, Any] = spec
                 return settings
     raise StorageError(f"{path}: damaged; choose another folder")
-
-
-def run_or_newest_net_version(folder: Path) -> int:
-    """Return the net version of the run in a folder, or the newest version if no run has begun there."""
-    if not exists(folder / RUN_FILE):
-        return NET_VERSION
-    match parse_immutable_settings(read_bounded(folder / RUN_FILE, RUN_BYTES_MAX)):
-        case {"spec": {"net_version": int(version)}} if 1 <= version <= NET_VERSION:
-            return version
-        case {"spec": _}:
-            return 1
-    return NET_VERSION
 
 
 def read_window_shard_digests(folder: Path) -> tuple[str, ...]:

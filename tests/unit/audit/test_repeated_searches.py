@@ -13,20 +13,16 @@ from ringrift_core.audit import repeated_searches
 from ringrift_core.audit.cheat_detection import AuditCounts, CheatingTest
 from ringrift_core.audit.repeated_searches import LAST_SAMPLES, audit_by_repeat_search, count_auditable_samples
 from ringrift_core.errors import StorageError
-from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.heuristic_scoring import HeuristicEvaluator
 from ringrift_core.players.names import EXPERT_V1, HEURISTIC_V1_DIGEST, expert_net_path
-from ringrift_core.search.batched_search import RootResults
 from ringrift_core.search.evaluator import NoisyEvaluator, UniformEvaluator
-from ringrift_core.search.factory import create_search
 from ringrift_core.search.gumbel import GumbelSettings
 from ringrift_core.search.settings import SELFPLAY_VALUE_WEIGHT, selfplay_search_settings
-from ringrift_core.search.win_finder import override_with_wins
 from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
-from ringrift_core.selfplay.played_game import FULL, OPENING, GameEnding, PlayedGame
+from ringrift_core.selfplay.played_game import OPENING, PlayedGame
 from ringrift_core.selfplay.shard_arrays import ShardColumns
 from ringrift_core.selfplay.shard_io import Shard, read_shard, write_shard
 from ringrift_core.selfplay.shard_manifest import ShardHeader, ShardPlayer
@@ -60,42 +56,6 @@ def played_on(folder, judge, beginnings, settings=SETTINGS) -> Shard:
     selfplay = Selfplay(KEY, [judge], settings, slots=len(beginnings), seed=HEAD.seed)
     selfplay.resume(ShardColumns.from_games(beginnings))
     return store(folder, play_to_end(selfplay, new_games=0), settings, HEAD.seed)
-
-
-def played_on_with_wins(folder, judge, beginnings) -> Shard:
-    """Like `played_on`, as release 0.3.0 played with `find_wins`. It always takes the best decision."""
-    batch = GameBatch.start(KEY, len(beginnings))
-    for choice in range(max(len(game.choices) for game in beginnings)):
-        rows = [row for row, game in enumerate(beginnings) if choice < len(game.choices)]
-        batch.apply([beginnings[row].choices[choice] for row in rows], rows)
-        batch.advance()
-
-    games = list(beginnings)
-    search = create_search(batch.board, KEY.players, len(games), SETTINGS.search)
-    rng = np.random.default_rng(HEAD.seed)
-    while len(rows := np.flatnonzero(~batch.over)):
-        search.begin(rows, batch.states[rows], np.full(len(rows), SETTINGS.sims), rng.integers(1, 1 << 30, len(rows)))
-        roots = override_with_wins(search.run(judge, rows), batch, rows)
-        for i, row in enumerate(rows):
-            games[row] = with_best_decision(games[row], roots, i)
-        batch.apply(roots.best, rows)
-        batch.advance()
-
-    endings = GameEnding.of(batch, range(len(games)))
-    games = [replace(game, ending=ending) for game, ending in zip(games, endings, strict=True)]
-    record = replace(SETTINGS, drawn_decisions=0).to_record() | {"find_wins": True}
-    return read_shard(write_shard(folder, games, replace(HEAD, search=record)))
-
-
-def with_best_decision(game: PlayedGame, roots: RootResults, i: int) -> PlayedGame:
-    return replace(
-        game,
-        choices=np.append(game.choices, np.uint16(roots.best[i])),
-        flags=np.append(game.flags, np.uint8(FULL)),
-        targets=[*game.targets, roots.target[roots.legal.offsets[i] : roots.legal.offsets[i + 1]]],
-        root_values=np.vstack([game.root_values, roots.values[i]]),
-        surprise=np.append(game.surprise, roots.surprise[i].clip(0)),
-    )
 
 
 def play_to_end(selfplay: Selfplay, new_games: int) -> list[PlayedGame]:
@@ -150,13 +110,6 @@ def test_who_plays_at_random_is_found_although_the_searches_are_honest(tmp_path)
     comparison = found(played(tmp_path, HeuristicEvaluator(), CheatingPlayer, settings=FEW_SEARCHES))
     assert max(shares(comparison)) < CheatingTest().honest_share
     assert "its moves do not match" in CheatingTest().find_violation(comparison)
-
-
-def test_wins_that_a_player_has_looked_for_are_looked_for_again(tmp_path, beginnings):
-    shard = played_on_with_wins(tmp_path, HeuristicEvaluator(), beginnings)
-    undeclared = Shard(replace(shard.manifest, header=HEAD), shard.columns)
-    assert shares(found(shard))[0] < CheatingTest().honest_share < shares(found(undeclared))[0]
-    assert CheatingTest().find_violation(found(played_on_with_wins(tmp_path, UniformEvaluator(), beginnings)))
 
 
 def test_search_version_2_is_audited_with_that_version(tmp_path, beginnings):

@@ -2,14 +2,18 @@
 
 import json
 import signal
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from ringrift_core.commands import selfplay
+from ringrift_core.commands.net import create_net_file
 from ringrift_core.commands.selfplay import SUMMED_FIELDS, WorkerReportAggregator
 from ringrift_core.errors import InvalidArgumentError
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.names import expert_net_path
 
 
 def test_signs_of_life_and_shards_do_not_take_the_place_of_counts():
@@ -53,7 +57,7 @@ def workers(monkeypatch):
 
 
 def run_command(out, *, processes=None, as_json=True, opponent="random=0.25", **options):
-    options |= {"game": "hex8_2p", "model": "heuristic", "out": out}
+    options = {"game": "hex8_2p", "model": "heuristic", "out": out} | options
     return selfplay.run_selfplay_command(options, seed=9, opponents=[opponent], processes=processes, as_json=as_json)
 
 
@@ -88,6 +92,7 @@ def test_the_games_are_divided_among_the_processes_and_reported_together(workers
 )
 def test_processes_on_gpus_divide_the_cores(workers, tmp_path, monkeypatch, gpus, options, threads):
     monkeypatch.setattr(selfplay, "NET_FREE_DIGESTS", ())  # the heuristic stands in for a net
+    monkeypatch.setattr(selfplay, "apply_recipe_search", lambda spec, _key: spec)
     monkeypatch.setattr(selfplay, "usable_cores", lambda: 9)
     monkeypatch.setattr(selfplay, "worker_gpus", lambda _device: tuple(gpus))
     assert run_command(tmp_path, **options) == 0
@@ -107,3 +112,24 @@ def test_an_interrupted_run_prints_its_summary_and_exits_like_the_signal(workers
 def test_an_opponent_needs_a_valid_share(tmp_path, opponent):
     with pytest.raises(InvalidArgumentError, match="use MODEL=SHARE"):
         run_command(tmp_path, games=1, opponent=opponent)
+
+
+@pytest.mark.parametrize(
+    ("model", "options", "search"),
+    [
+        ("expert", {"sims": None, "search_version": None}, (2, 64, 1.0)),
+        ("adapted", {}, (2, 64, 1.0)),
+        ("untrained", {}, (1, 16, 1.0)),
+        ("heuristic", {}, (1, 16, 1.0)),
+        ("expert", {"sims": 32}, (2, 32, 0.3)),
+        ("expert", {"search_version": 1, "full_share": 0.5}, (1, 64, 0.5)),
+    ],
+)
+def test_a_net_gets_the_search_of_its_stage_unless_the_user_sets_one(workers, tmp_path, model, options, search):
+    if model in {"adapted", "untrained"}:
+        start = expert_net_path(ConfigKey("hex8", 3)) if model == "adapted" else None
+        model = str(tmp_path / "net.pth")
+        create_net_file(Path(model), "hex8_2p", None, 1, start)
+    run_command(tmp_path, model=model, deterministic=True, **options)
+    (spec,) = workers.specs
+    assert (spec.search_version, spec.sims, spec.playout_cap[1]) == search

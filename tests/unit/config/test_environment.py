@@ -185,10 +185,10 @@ def test_the_games_of_a_gauntlet_can_be_chosen(monkeypatch: pytest.MonkeyPatch):
 @pytest.mark.parametrize(
     ("name", "text", "write"),
     [
-        ("RINGRIFT_P2P_PORT", "0", "a port from 1 to 65534"),
-        ("RINGRIFT_P2P_PORT", "65535", "a port from 1 to 65534"),
-        ("RINGRIFT_P2P_PORT", "8770 8771", "a port from 1 to 65534"),
-        ("RINGRIFT_P2P_PORT", "9" * 5000, "a port from 1 to 65534"),
+        ("RINGRIFT_P2P_PORT", "0", "a port from 1 to 65535"),
+        ("RINGRIFT_P2P_PORT", "65536", "a port from 1 to 65535"),
+        ("RINGRIFT_P2P_PORT", "8770 8771", "a port from 1 to 65535"),
+        ("RINGRIFT_P2P_PORT", "9" * 5000, "a port from 1 to 65535"),
         ("RINGRIFT_DISTRIBUTION_TIMEOUT", "0", "a number of seconds from 1 to 86400, such as 300"),
         ("RINGRIFT_DISTRIBUTION_TIMEOUT", "nan", "a number of seconds from 1 to 86400, such as 300"),
         ("RINGRIFT_EXTRACTED_LOOPS", "false", "true, or remove the variable"),

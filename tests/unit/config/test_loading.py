@@ -327,12 +327,6 @@ def test_the_process_environment_is_read_where_none_is_given(monkeypatch: pytest
     assert load_settings().settings.node.node_id == "node-7"
 
 
-def test_looking_for_wins_is_accepted_with_a_warning(said):
-    (warning,) = said("selfplay: {find_wins: true}").remarks
-    assert warning.startswith("selfplay.find_wins is ignored")
-    assert said("selfplay: {find_wins: false}").remarks == ()
-
-
 @pytest.mark.parametrize("text", ["games: all", "games: [ALL]", "profile: improve"])
 def test_all_stands_for_the_twelve_games(said, text):
     assert len(set(said(text).settings.games)) == 12

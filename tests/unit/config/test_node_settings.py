@@ -14,14 +14,14 @@ def test_a_node_listens_on_loopback_and_is_a_cluster_of_one():
     assert (node.swim_enabled, node.raft_enabled) == (True, True)
 
 
-@pytest.mark.parametrize("address", ["10.0.0.1:8770", "gpu-2:1", "a.b-c.example:65534", "[::1]:8770", "node_1:8770"])
+@pytest.mark.parametrize("address", ["10.0.0.1:8770", "gpu-2:1", "a.b-c.example:65535", "[::1]:8770", "node_1:8770"])
 def test_an_address_is_a_host_and_a_port(address):
     assert NodeSettings(peers=(address,), advertise=address).peers == (address,)
 
 
 @pytest.mark.parametrize(
     "address",
-    [":8770", "a:", "a:0", "a:65535", "a:08", "a:\uff18", "a:1:2", "::1:8770", "[a]:1", "[1.2.3.4]:1", "[::g]:1",
+    [":8770", "a:", "a:0", "a:65536", "a:08", "a:\uff18", "a:1:2", "::1:8770", "[a]:1", "[1.2.3.4]:1", "[::g]:1",
      "1.2.3:8770", "256.1.1.1:8770", "-a:1", "a..b:1", "a/b:1", "@a:1", f"{'a' * 300}:1", "[]:1", "ftp://a:1",
      "http://", "http://a:b", "http://u:p@a:1", "[::1]8770"],
 )  # fmt: skip

@@ -62,7 +62,7 @@ def test_values_survive_json():
 
 
 def test_an_absent_key_has_its_default_and_per_node_values_stay():
-    own = {"node.cores": 3, "node.node_id": "a", "selfplay.find_wins": True, "notify.url": "https://example.org/x"}
+    own = {"node.cores": 3, "node.node_id": "a", "training.bootstrap_threads": 2, "notify.url": "https://example.org/x"}
     effective = apply_cluster_values(load_local({**own, "seed": 5, "training.max_concurrent_jobs": 2}), {})
     assert effective == load_local(own)
     assert effective.training.concurrency_limit is None

@@ -81,12 +81,6 @@ def test_the_dates_of_shards_follow_the_machines_clock_back_but_not_ahead(tmp_pa
     assert abs(only_shard(tmp_path).manifest.header.created_at - expected) < timedelta(hours=1)
 
 
-def test_a_released_spec_that_looks_for_wins_plays_like_any_other(tmp_path: Path):
-    assert selfplay_settings(spec(tmp_path, find_wins=True), by_net=True) == selfplay_settings(
-        spec(tmp_path), by_net=True
-    )
-
-
 def test_openings_are_random_and_everything_else_is_searched(tmp_path: Path):
     play(spec(tmp_path, games=40, opening_max=5))
     columns = only_shard(tmp_path).columns

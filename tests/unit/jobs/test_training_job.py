@@ -14,18 +14,24 @@ import pytest
 import torch
 from pydantic import ValidationError
 
+import ringrift
 from ringrift_core.commands.net import create_net_file
 from ringrift_core.errors import RulesError, StorageError, TrainingError
+from ringrift_core.game import Game
+from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs import training as job
 from ringrift_core.jobs.spec import TrainingSpec, read_spec
 from ringrift_core.nn.autotune.speed_measurement import TunedSettings
 from ringrift_core.nn.formats.checkpoint import Checkpoint, load_checkpoint, save_checkpoint
 from ringrift_core.nn.net import Net
+from ringrift_core.players.names import EXPERT_V1, expert_net_path
 from ringrift_core.training import autotune
 from ringrift_core.training.autotune import TrainingStepBenchmark, TuningOptions
 from ringrift_core.training.loading.tensors import BatchTensorBuilder
 from ringrift_core.training.replay_window.window_builder import read_window
+from ringrift_core.training.run_files.run_folder import parse_immutable_settings
 from ringrift_core.training.run_files.train_state import read_train_state, write_train_state
+from ringrift_core.training.stages import BUNDLED_DRAWS
 from ringrift_core.training.trainer import Trainer
 from tests.support.builders import training_shards
 from tests.support.builders.training_shards import KEY, build_window, games, shard, train
@@ -104,6 +110,7 @@ def test_a_run_writes_a_candidate_with_its_lineage(tmp_path, data):
         "steps": 6,
         "samples": 96,
         "samples_total": 96,
+        "draws": 96,
         "batch": 16,
         "learning_rate": 0.002,
         "ema": 0.999,
@@ -748,12 +755,34 @@ def test_samples_of_ancestors_are_a_number_or_none(tmp_path):
         assert job.lineage_samples_trained(load_checkpoint(tmp_path / "again.pth")) == expected
 
 
-def test_a_run_begun_in_version_1_stays_so_and_the_next_run_converts_its_net(tmp_path: Path, data: Path):
-    old, new = tmp_path / "old", tmp_path / "new"
-    train(spec(data, old, steps=4, net_version=1), stop_at=2)
-    assert "net_version" not in (old / "run.json").read_text()
-    with pytest.raises(StorageError, match="different settings"):
-        train(spec(data, old, steps=4, net_version=2))
-    train(spec(data, old, steps=4))
-    train(spec(data, new, steps=2, parent=old / "candidate.pth"))
-    assert [load_checkpoint(out / "candidate.pth").net.arch.version for out in (old, new)] == [1, 2]
+def test_a_stored_run_of_version_1_continues_with_its_weights_in_version_2(tmp_path: Path, data: Path):
+    run = spec(data, tmp_path, steps=4, size="nano", learning_rate=1e-9)
+    train(run, stop_at=2)
+    old = load_checkpoint(expert_net_path(ConfigKey.parse(KEY), EXPERT_V1)).net
+    state = torch.load(tmp_path / "state.pt")
+    state["trainer"] |= {
+        "net": old.state_dict(),
+        "average": old.state_dict(),
+        "optimiser": torch.optim.AdamW(old.parameters()).state_dict(),
+    }
+    torch.save(state, tmp_path / "state.pt")
+
+    assert [report["step"] for report in train(run) if report["event"] == "resumed"] == [2]
+    net = load_checkpoint(tmp_path / "candidate.pth").net
+    assert (old.arch.version, net.arch.version) == (1, 2)
+    game = Game.start(KEY)
+    assert ringrift.evaluate(net, game).policy == pytest.approx(ringrift.evaluate(old, game).policy, abs=1e-4)
+    assert ringrift.evaluate(net, game).win == pytest.approx(ringrift.evaluate(old, game).win, abs=1e-4)
+
+
+def test_a_parent_of_version_1_is_converted_and_passes_on_its_draws(tmp_path: Path, data: Path):
+    run = spec(data, tmp_path, steps=2, size=None, parent=expert_net_path(ConfigKey.parse(KEY), EXPERT_V1))
+    train(run)
+    candidate = load_checkpoint(tmp_path / "candidate.pth")
+    assert candidate.net.arch.version == 2
+    assert candidate.head.train["draws"] >= BUNDLED_DRAWS + 2 * run.batch
+
+
+def test_retired_settings_in_a_stored_run_do_not_keep_it_from_resuming():
+    stored = json.dumps({"spec": {"seed": 1, "net_version": 2, "rival": None}}).encode()
+    assert parse_immutable_settings(stored) == {"spec": {"seed": 1}}

@@ -10,7 +10,6 @@ import pytest
 import torch
 
 from ringrift_core.config.environment import GPU_LEASES
-from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.errors import DivergedError, StorageError
 from ringrift_core.jobs import training
 from ringrift_core.jobs.ddp import step_rate
@@ -55,7 +54,7 @@ class ScriptedTrainer:
         return True
 
     def state_dict(self):
-        return {"step": self.step_number}
+        return {"step": self.step_number, "net": self.average.state_dict()}
 
     def load_state_dict(self, state):
         self.step_number = state["step"]
@@ -167,7 +166,7 @@ def test_a_stopped_run_resumes_at_its_cursor_and_a_finished_one_only_reports(mac
 
 
 def test_a_candidate_continues_the_lineage_of_its_parent(machine, tmp_path):
-    machine.train(net_version=1)
+    machine.train()
     (parent,) = machine.reported("done", "candidate")
     (parent_digest,) = machine.reported("done", "sha256")
     machine.out = tmp_path / "second"
@@ -234,14 +233,13 @@ def test_other_ranks_wait_for_the_files_of_the_first_and_write_none(machine, ran
     assert {path: path.read_bytes() for path in machine.out.iterdir() if path.is_file()} == files
 
 
-@pytest.mark.parametrize("version", [1, NET_VERSION])
-def test_a_restart_keeps_the_window_the_net_version_and_the_initial_weights(machine, version):
-    first = machine.prepare(net_version=version).trainer.average
+def test_a_restart_keeps_the_window_and_the_initial_weights(machine):
+    first = machine.prepare().trainer.average
     window = machine.reported("window", "sha256")
     machine.window = machine.window.model_copy(update={"rows_total": 10**6})
     torch.rand(1)
     second = machine.prepare().trainer.average
-    assert (second.arch.version, machine.reported("window", "sha256")) == (version, window)
+    assert machine.reported("window", "sha256") == window
     assert all(map(torch.equal, first.parameters(), second.parameters(), strict=True))
 
 

@@ -1,24 +1,18 @@
 """Nets of version 1 keep working, and convert without changing their outputs."""
 
-import asyncio
 from dataclasses import astuple
 
 import pytest
 import torch
 
-from managers.machine.node_folder import NodeFolder
-from managers.promotion.net_importer import NetImporter, require_readable_net
-from managers.state.schema import NotFinalizedError
 from ringrift_core.commands.net import create_net_file, export_net_file
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
-from ringrift_core.nn.formats.file_types import read_net_version
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.nn.weight_transfer import grow_net, upgrade_net_version
 from ringrift_core.players.names import EXPERT, EXPERT_V1, expert_net_path
-from tests.support.builders.cluster_state import StateBuilder
 from tests.unit.nn.positions import encoded, random_net, random_positions
 
 GAME = "hex8_2p"
@@ -54,7 +48,7 @@ def test_a_net_takes_the_version_of_the_state_dict_that_it_loads(source_name, ve
 
 
 def test_a_state_dict_of_another_size_is_refused_and_leaves_the_version_unchanged():
-    net = Net(ConfigKey("hex8", 2), "nano")
+    net = Net(ConfigKey("hex8", 2), "nano", version=1)
     with pytest.raises(RuntimeError, match="size mismatch"):
         net.load_state_dict(random_net(GAME, "1x8").state_dict())
     assert net.arch.version == 1
@@ -83,35 +77,13 @@ def test_files_keep_the_version_of_their_net(tmp_path, version):
     torch.save(torch.load(saved), resaved)  # drops the ZIP comment
     export_net_file(exported, saved, None)
     assert torch.load(saved)["format"] == f"ringrift.checkpoint/{version}"
-    assert read_net_version(saved) == read_net_version(resaved) == load_checkpoint(exported).net.arch.version == version
+    assert {load_checkpoint(path).net.arch.version for path in (saved, resaved, exported)} == {version}
 
 
 def test_there_is_no_way_back_and_a_small_file_cannot_claim_the_largest_size(tmp_path):
-    create_net_file(tmp_path / "a.pth", GAME, None, 1, version=2)
+    create_net_file(tmp_path / "a.pth", GAME, None, 1)
     with pytest.raises(RulesError, match="cannot be converted to an older one"):
         create_net_file(tmp_path / "b.pth", GAME, None, 1, tmp_path / "a.pth", version=1)
     torch.save(torch.load(tmp_path / "a.pth") | {"arch": "60x384"}, tmp_path / "b.pth")
     with pytest.raises(StorageError, match="too few for a net of size 60x384"):
         load_checkpoint(tmp_path / "b.pth")
-
-
-@pytest.mark.parametrize(
-    ("size", "version", "cause"), [("nano", 1, ""), ("nano", 2, "net_version=1"), ("2x16", 1, "size 2x16")]
-)
-def test_until_it_is_finalized_a_cluster_registers_only_nets_that_earlier_releases_read(tmp_path, size, version, cause):
-    folder = NodeFolder(tmp_path)
-    paths = [folder.models / name for name in ("standard.pth", "resaved.pth", "exported.safetensors")]
-    create_net_file(paths[0], GAME, size, 1, version=version)
-    torch.save(torch.load(paths[0]), paths[1])
-    export_net_file(paths[2], paths[0], None)
-    importer = NetImporter(folder, float, get_state=lambda: StateBuilder(schema=1).state)
-    for path in paths:
-        require_readable_net(path, schema=2)
-        if not cause:
-            importer.require_readable_by_members(path)
-            continue
-        with pytest.raises(NotFinalizedError, match=cause):
-            asyncio.run(importer.register(path.name, ConfigKey.parse(GAME)))
-        with pytest.raises(NotFinalizedError, match=cause):
-            asyncio.run(importer.register_upload(path, None))
-    assert not list(folder.models.glob("versions/*"))

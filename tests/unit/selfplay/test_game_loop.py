@@ -231,10 +231,6 @@ def test_resumed_games_may_be_longer_than_the_arrays_and_continue_as_without_a_s
     assert finish_games(resumed, 0) == finish_games(stopped, 0)
 
 
-def test_a_shard_records_that_no_wins_were_looked_for():
-    assert SelfplaySettings().to_record()["find_wins"] is False
-
-
 @pytest.mark.parametrize(("version", "recorded"), [(1, None), (2, 2)])
 def test_a_shard_names_every_search_version_but_the_first(version, recorded):
     assert SelfplaySettings(search=default_settings(version)).to_record().get("search_version") == recorded

@@ -6,7 +6,6 @@ from dataclasses import astuple, fields, replace
 import pytest
 import torch
 
-from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.kernels.float_matmul import LANES
 from ringrift_core.nn.net import Net, NetInputs
 from ringrift_core.training.cpu_gradients import CpuGradients
@@ -47,12 +46,6 @@ def assert_same_as_torch(kernels: CpuGradients, net: Net, inputs: NetInputs) -> 
 def test_losses_and_gradients_are_those_of_torch(key, size):
     net = random_net(key, size)
     assert_same_as_torch(CpuGradients(net), net, encoded(random_positions(key, 5, 30)))
-
-
-def test_a_net_of_version_1_has_the_gradients_of_torch():
-    torch.manual_seed(1)
-    net = Net(ConfigKey.parse("hex8_2p"), "1x8", version=1)
-    assert_same_as_torch(CpuGradients(net), net, encoded(random_positions("hex8_2p", 5, 30)))
 
 
 def test_threads_batches_and_weights_may_change_between_steps(monkeypatch):

@@ -30,7 +30,7 @@ def drawn_outputs(batch: Batch) -> NetOutputs:
     generator = torch.Generator().manual_seed(2)
     inputs, targets = batch
     seats, cells = targets.value.shape[1], targets.ownership.shape[1]
-    shapes = ((len(inputs.ids),), (30, seats), (30, seats, 2), (30, seats + 1, cells))
+    shapes = ((len(inputs.ids),), (30, seats), (30, seats, 2), (30, seats + 1, cells), (30, seats, 2))
     return NetOutputs(*(torch.randn(shape, generator=generator) for shape in shapes))
 
 
@@ -93,7 +93,8 @@ def test_the_other_losses_are_those_of_torch(batch):
     by_cell = [F.cross_entropy(outputs.ownership[:, :, cell], targets.ownership[:, cell]) for cell in range(61)]
     torch.testing.assert_close(losses.ownership, torch.stack(by_cell).mean())
     torch.testing.assert_close(losses.score, F.huber_loss(outputs.score, targets.score))
-    total = losses.policy + losses.value + 0.3 * losses.ownership + 0.7 * losses.score
+    finish = F.binary_cross_entropy(outputs.finish.sigmoid(), targets.finish)
+    total = losses.policy + losses.value + 0.3 * losses.ownership + 0.7 * losses.score + 2 * finish
     torch.testing.assert_close(losses.total, total)
 
 
@@ -104,6 +105,7 @@ def test_targets_of_other_rows_are_seen_by_every_loss(batch):
         (targets.value + 1e-6).log(),
         targets.score,
         F.one_hot(targets.ownership, 3).transpose(1, 2).float() * 10,
+        targets.finish,
     )
     moved = replace(
         targets,
@@ -122,7 +124,7 @@ def test_targets_of_other_rows_are_seen_by_every_loss(batch):
 def test_a_net_that_knows_nothing_has_the_losses_of_chance(batch):
     inputs, targets = batch
     outputs = NetOutputs(
-        torch.zeros(len(inputs.ids)), torch.zeros(30, 2), torch.zeros(30, 2, 2), torch.zeros(30, 3, 61)
+        torch.zeros(len(inputs.ids)), torch.zeros(30, 2), torch.zeros(30, 2, 2), torch.zeros(30, 3, 61), targets.finish
     )
     losses = compute_losses(outputs, inputs, targets, ownership_weight=0, score_weight=0)
     assert float(losses.policy) == pytest.approx(float(inputs.counts.float().log().mean()), rel=1e-5)

@@ -2,7 +2,6 @@
 
 import subprocess
 import sys
-from copy import deepcopy
 
 import pytest
 import torch
@@ -29,23 +28,6 @@ def test_matrices_move_as_with_the_muon_of_torch_and_biases_as_with_adamw(shape)
             optimiser.step()
     assert (weight.flatten(1) - matrix).norm() < 0.03 * matrix.norm()  # torch computes in bf16
     assert torch.equal(bias, other_bias)
-
-
-def test_adamw_of_torch_and_muon_continue_from_each_others_state():
-    """Earlier releases train with torch.optim.AdamW."""
-    torch.manual_seed(1)
-    weights = [torch.zeros(4, 3), torch.zeros(4, 3)]
-    ours = Muon([{"params": weights[:1]}], lr=0.1, weight_decay=2)
-    theirs = torch.optim.AdamW(weights[1:], lr=0.1, weight_decay=2)
-    for _ in range(3):
-        weights[0].grad = weights[1].grad = torch.randn(4, 3)
-        ours.step()
-        theirs.step()
-        states = deepcopy((ours.state_dict(), theirs.state_dict()))
-        torch.testing.assert_close(states[0]["state"], states[1]["state"], rtol=0, atol=0)
-        ours.load_state_dict(states[1])
-        theirs.load_state_dict(states[0])
-    assert torch.equal(*weights)
 
 
 def test_training_does_not_import_the_compiler(tmp_path):

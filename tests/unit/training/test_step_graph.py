@@ -99,10 +99,10 @@ def batches(tmp_path_factory):
     return batches
 
 
-def make_trainer(version=2, *, has_graphs=True, **options):
+def make_trainer(*, has_graphs=True, **options):
     """A trainer with autograd, whose learning rate differs at each step."""
     torch.manual_seed(1)
-    net = Net(ConfigKey.parse(KEY), "1x8", version)
+    net = Net(ConfigKey.parse(KEY), "1x8")
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(trainer_module, "supports_graphs", lambda _weight: has_graphs)
         patch.setattr(jit, "COMPILED", False)
@@ -120,9 +120,8 @@ def assert_same_training(one, other):
     torch.testing.assert_close(one, other, rtol=1e-3, atol=5e-5)
 
 
-@pytest.mark.parametrize("version", [1, 2])
-def test_a_graph_trains_as_plain_steps_do_and_is_recorded_once_for_each_shape(gpu, batches, version):
-    assert_same_training(train(make_trainer(version), batches), train(make_trainer(version, has_graphs=False), batches))
+def test_a_graph_trains_as_plain_steps_do_and_is_recorded_once_for_each_shape(gpu, batches):
+    assert_same_training(train(make_trainer(), batches), train(make_trainer(has_graphs=False), batches))
     assert len(gpu.graphs) == 2
     assert gpu.waits == 1, "three replays of the first graph are one more than may be queued"
 

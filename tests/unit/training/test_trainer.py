@@ -323,11 +323,10 @@ def test_a_head_of_no_weight_gets_no_gradient(batches, head):
     assert not torch.equal(trainer.net.get_parameter(f"{other}.weight"), before[f"{other}.weight"])
 
 
-@pytest.mark.parametrize("version", [1, 2])
-def test_weights_decay_and_biases_do_not(version):
-    net = Net(ConfigKey.parse(KEY), "nano", version)
+def test_weights_decay_and_biases_do_not():
+    net = Net(ConfigKey.parse(KEY), "nano")
     groups = parameter_groups(net, 0.1)
-    assert [group.get("muon") for group in groups] == [None, None, True][: version + 1]
+    assert [group.get("muon") for group in groups] == [None, None, True]
     assert all(bool(group["weight_decay"]) == (weight.ndim > 1) for group in groups for weight in group["params"])
     assert groups[0]["weight_decay"] == 0.1
     assert sum(len(group["params"]) for group in groups) == len(list(net.parameters()))

@@ -88,7 +88,7 @@ def test_quotes_and_backslashes_are_those_of_systemd(written, value, tmp_path: P
         ("RINGRIFT_P2PPORT=1", "unknown variable 'RINGRIFT_P2PPORT'; did you mean RINGRIFT_P2P_PORT?"),
         ("set RINGRIFT_P2P_PORT=1", "unknown variable 'set RINGRIFT_P2P_PORT'; did you mean RINGRIFT_P2P_PORT?"),
         ("ringrift_p2p_port=1", "unknown variable 'ringrift_p2p_port'; did you mean RINGRIFT_P2P_PORT?"),
-        ("RINGRIFT_P2P_PORT=x", "node.conf:1: RINGRIFT_P2P_PORT is 'x'; use a port from 1 to 65534"),
+        ("RINGRIFT_P2P_PORT=x", "node.conf:1: RINGRIFT_P2P_PORT is 'x'; use a port from 1 to 65535"),
         ("RINGRIFT_DEBUG=true#why", "node.conf:1: RINGRIFT_DEBUG is 'true#why'; use true or false"),
         ("RINGRIFT_P2P_PORT=1\nRINGRIFT_P2P_PORT=2", "node.conf:2: RINGRIFT_P2P_PORT is already set in node.conf:1"),
         ("RINGRIFT_NODE_ID='a", "node.conf:1: a quote is not closed"),

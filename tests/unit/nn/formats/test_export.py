@@ -40,12 +40,12 @@ def test_onnx_runtime_gives_the_same_numbers(tmp_path: Path, game: str, count: i
     assert found["lines_and_regions"] > 0 or count < 100
 
 
-def test_the_default_export_keeps_the_inputs_that_released_programs_feed(tmp_path: Path):
-    message = export_net_file(tmp_path / "net.onnx", None, str(KEY))
+@pytest.mark.parametrize(("source", "name", "fields"), [(None, "expert", 22), (Path("expert-v2"), "expert-v2", 14)])
+def test_the_default_is_the_expert_and_a_net_of_version_1_has_fewer_inputs(tmp_path: Path, source, name, fields):
+    export_net_file(tmp_path / "net.onnx", source, str(KEY))
     cells = onnx.load(tmp_path / "net.onnx").graph.input[0]
-    assert cells.type.tensor_type.shape.dim[1].dim_value == 14
-    assert "--from expert" in message
-    differences = compare(expert_net_path(KEY, "expert-v2"), tmp_path / "net.onnx", 64)
+    assert cells.type.tensor_type.shape.dim[1].dim_value == fields
+    differences = compare(expert_net_path(KEY, name), tmp_path / "net.onnx", 64)
     assert max(differences["logits"], differences["chances"]) < TOLERANCE
 
 

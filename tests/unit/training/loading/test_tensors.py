@@ -151,11 +151,11 @@ def list_tensors(batch):
     return [getattr(record, field.name) for record in batch[:2] for field in fields(record)]
 
 
-@pytest.mark.parametrize(("key", "version"), [("hex8_3p", 1), ("square8_2p", 2), ("hexagonal_4p", 2)])
-def test_padded_batches_have_one_shape_and_the_losses_and_gradients_of_plain_ones(tmp_path, key, version):
+@pytest.mark.parametrize("key", ["hex8_3p", "square8_2p", "hexagonal_4p"])
+def test_padded_batches_have_one_shape_and_the_losses_and_gradients_of_plain_ones(tmp_path, key):
     shard(tmp_path, games(key, 2), key=key)
     samples = all_samples(tmp_path, key=key)
-    plain, padding = (BatchTensorBuilder(ConfigKey.parse(key), CPU, version) for _ in range(2))
+    plain, padding = (BatchTensorBuilder(ConfigKey.parse(key), CPU) for _ in range(2))
     padding.pads = True
     # For each list, a batch has the two samples with the most entries in it.
     everything = np.arange(len(samples))[None]
@@ -164,7 +164,7 @@ def test_padded_batches_have_one_shape_and_the_losses_and_gradients_of_plain_one
     assert sizes.max(1).all()
 
     torch.manual_seed(1)
-    net = Net(ConfigKey.parse(key), "1x8", version)
+    net = Net(ConfigKey.parse(key), "1x8")
     padded_batches = build_batches(padding, samples, draws)
     assert len({tuple(tensor.shape for tensor in list_tensors(batch)) for batch in padded_batches}) == 1
     for pair in zip(build_batches(plain, samples, draws), padded_batches, strict=True):
@@ -218,11 +218,8 @@ def test_a_gpu_builds_the_batches_of_a_cpu_or_hands_over_with_a_warning(made, mo
 
 
 @pytest.mark.parametrize("board_type", ["hex8", "square8", "hexagonal"])
-def test_version_1_draws_the_exact_symmetries_and_version_2_all(board_type):
+def test_all_symmetries_are_drawn_equally_often(board_type):
     drawn = assembler_of(f"{board_type}_2p").draw_symmetries(2000, np.random.default_rng(1))
-    assert len(set(drawn.tolist())) == len(Board.of(board_type).symmetries)
-    drawn = BatchTensorBuilder(ConfigKey(board_type, 2), CPU, 1).draw_symmetries(2000, np.random.default_rng(1))
-    assert set(drawn.tolist()) == set(Board.of(board_type).exact_symmetries)
-    assert len(Board.of("hex8").exact_symmetries) < len(Board.of("hex8").symmetries)
-    counts = np.bincount(drawn, minlength=12)[list(Board.of(board_type).exact_symmetries)]
+    counts = np.bincount(drawn)
+    assert len(counts) == len(Board.of(board_type).symmetries)
     assert counts.min() > 0.7 * 2000 / len(counts)
