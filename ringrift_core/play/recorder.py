@@ -49,9 +49,9 @@ class GameRecorder:
         self._choices = choices
         self._searches = {}
 
-    def record_search(self, found: RootSummary) -> None:
+    def record_search(self, root: RootSummary) -> None:
         """Record what the search found before the next choice."""
-        self._searches[len(self._choices)] = {"values": found.values, "top": found.top}
+        self._searches[len(self._choices)] = {"values": root.values, "top": root.top}
         now = self._clock()
         if now >= self._due:
             self._write_live_file(None)

@@ -225,8 +225,6 @@ SECOND_PROGRAM = """\
 
 Without a command, this program is `ringrift run-node`. It also has these commands, with the same options, output and
 exit codes: {names}.
-
-Service files and the messages of nodes use this spelling, because it also works before release 0.5.0.
 """
 
 

@@ -27,7 +27,7 @@ As JSON an event has `type`, `timestamp`, `source`, `event_id`, `seq` and `paylo
 payload.
 
 Your own event types need no registration: use `custom.YOUR_EVENT`, in Python also `DataEventType.YOUR_EVENT`. Their
-payload is any JSON object of up to 4 KiB and 8 levels. Nodes of releases before 0.4.0 do not receive them.
+payload is any JSON object of up to 4 KiB and 8 levels.
 
 | event | when | payload (`?`: optional) |
 |---|---|---|

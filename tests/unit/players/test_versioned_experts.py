@@ -81,7 +81,7 @@ def test_each_expert_can_be_requested_over_http(name):
     assert seat["who"] == name
 
 
-def test_the_expert_of_0_3_keeps_a_name_while_expert_improves():
+def test_the_first_expert_keeps_a_name_while_expert_improves():
     frozen = load_agent("expert-v1:2:search=1", KEY).identity
     assert (frozen.sha256[:16], fits_v1_format([frozen])) == (DIGESTS[GAME][0], True)
     latest = load_agent("expert:2", KEY).identity

@@ -27,7 +27,7 @@ class SavedNet:
 def random_net(key: ConfigKey, size: str = "nano") -> Net:
     with torch.random.fork_rng(devices=[]):
         torch.manual_seed(1)
-        return Net(key, size, 1)  # which clusters accept in every schema
+        return Net(key, size, version=1)
 
 
 def saved_net(

@@ -104,7 +104,7 @@ def test_packing_keeps_each_takeover_with_its_game(tmp_path, games):
 @pytest.mark.parametrize("takeovers", [[], [0, 0], [-1], [1 << 70], [True], [0.5], "0"])
 def test_invalid_takeovers_are_refused(tmp_path, games, takeovers):
     content = json.loads(read_manifest(write_shard(tmp_path, games[0][:1], NET_HEAD)).to_json())
-    assert content.keys() == KEYS, "as earlier releases require"
+    assert content.keys() == KEYS
     content["players"][0]["takeovers"] = takeovers
     with pytest.raises(StorageError, match="takeovers"):
         ShardManifest.parse(json.dumps(content).encode())
