@@ -11,6 +11,7 @@ that only the leader can check (`_authenticate_bearer`). Routes that are open to
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
+from pathlib import Path
 
 from aiohttp import HttpVersion11, web
 from aiohttp.typedefs import Middleware
@@ -24,7 +25,15 @@ from p2p.auth.principals import EVERYBODY, OUTSIDERS, Principal, always_valid
 from p2p.auth.refusal import Refusal
 from p2p.auth.request_signatures import ENVELOPE_HEADER, RequestVerifier, SignedRequestParts
 from p2p.auth.schema_fence import OutdatedNodeFence, check_schema_support, parse_schema_header
-from p2p.auth.token_credentials import ADMIN_VARIABLE, AccessGrant, Credentials, parse_bearer_token
+from p2p.auth.spending_rules import can_change_spend, is_guarded_join
+from p2p.auth.token_credentials import (
+    ADMIN_VARIABLE,
+    CLUSTER_VARIABLE,
+    AccessGrant,
+    Credentials,
+    folder_token_path,
+    parse_bearer_token,
+)
 from p2p.transport.client.errors import NO_PATH
 from p2p.transport.client.signed_calls import WRONG_NODE_CODES
 from p2p.transport.request_source import ConnectionEndpoints, ConnectionLocality, classify_connection, is_ip_address
@@ -73,6 +82,7 @@ class AuthDependencies:
     verifier: RequestVerifier | None = None  # None: signed requests of other nodes are refused
     epoch: Callable[[], int] = lambda: 0
     body_s: float = BODY_S
+    token_folder: Path | None = None  # the data folder, if the admin token in it is this node's
     cluster: ClusterTokenVerifier = field(default_factory=ClusterTokenVerifier)  # checks cluster-wide tokens
     public_url: str | None = None  # where a proxy serves this port; then no TCP connection counts as local
     fence: OutdatedNodeFence = field(default_factory=OutdatedNodeFence)
@@ -193,8 +203,10 @@ async def _authorize_request(
         if grant is None:
             advice = SET_ADMIN_TOKEN if peer.proxied and auth.credentials.admin is None else ""
             advice += USE_HTTP_1_1 if request.version < HttpVersion11 else ""
-            raise _refusal_error(NO_CREDENTIAL, 401, f"{NEEDS_TOKEN}{advice}", CHALLENGE)
+            raise _missing_token_error(auth, peer, f"{NEEDS_TOKEN}{advice}")
         raise _refusal_error("not_allowed", 403, f"{principal} may not {request.method} {route.pattern}")
+    if grant is None and not is_read and peer.kind is not ConnectionLocality.SOCKET:
+        _refuse_spending(auth, peer, route)
     if not is_read:
         await _validate_json_body(auth, request, route)
 
@@ -206,6 +218,22 @@ async def _authorize_request(
     lane = classify_request_lane(request.raw_path)
     is_known = principal not in OUTSIDERS
     record_connection_auth(request.transport, known=is_known, is_valid=is_valid, member=request.get(SENDER), lane=lane)
+
+
+def _refuse_spending(auth: AuthDependencies, peer: ConnectionEndpoints, route: Route) -> None:
+    """Raise RequestRefusedError if a change without a credential can spend money. Any local user can send one."""
+    if is_guarded_join(route.pattern, auth.credentials):
+        raise _refusal_error(NO_CREDENTIAL, 401, f"joining needs the token in {CLUSTER_VARIABLE}", CHALLENGE)
+    if can_change_spend(route.pattern, auth.credentials, has_renter=auth.cluster.has_renter):
+        raise _missing_token_error(auth, peer, "this change can spend money, so it needs the admin token")
+
+
+def _missing_token_error(auth: AuthDependencies, peer: ConnectionEndpoints, message: str) -> RequestRefusedError:
+    """Tell local users where the token is. The owner's commands then use that folder (p2p/cli/target_node.py)."""
+    if auth.token_folder is None or peer.kind is not ConnectionLocality.LOOPBACK:
+        return _refusal_error(NO_CREDENTIAL, 401, message, CHALLENGE)
+    message = f"{message}; the token is in {folder_token_path(auth.token_folder)}"
+    return RequestRefusedError(Refusal(NO_CREDENTIAL, 401, message, {"data_dir": str(auth.token_folder)}), CHALLENGE)
 
 
 def _validate_host_header(auth: AuthDependencies, request: web.Request, peer: ConnectionEndpoints) -> HostHeader:

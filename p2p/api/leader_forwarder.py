@@ -33,6 +33,7 @@ from managers.state.records.members import Member
 from p2p.api.auth_middleware import GRANT, NO_CREDENTIAL, PEER, PRINCIPAL, SAFE_METHODS
 from p2p.api.routes import ROUTES
 from p2p.auth.access_tokens import ClusterTokenVerifier
+from p2p.auth.principals import Principal
 from p2p.auth.token_credentials import Credentials, parse_bearer_token
 from p2p.membership.voters.monitor import VoterMonitor
 from p2p.transport.client.http_client import HttpClient, HttpResponse
@@ -162,6 +163,9 @@ class LeaderForwarder:
             return {"Authorization": authorization}
         grant = request.get(GRANT)
         token = (grant and grant.token) or self._credentials.token_for_principal(request[PRINCIPAL])
+        has_proof = grant is not None or request[PEER].kind is ConnectionLocality.SOCKET
+        if token is None and has_proof and request[PRINCIPAL] is Principal.ADMIN and not self._cluster.has_admin_token:
+            token = self._credentials.spending  # the nodes of `ringrift up` share it
         return {} if token is None else {"Authorization": f"Bearer {token.reveal()}"}
 
     async def _call_leader(self, call: "_ForwardedRequest", leader: Member, address: str) -> HttpResponse:

@@ -3,6 +3,7 @@
 import ssl
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from managers.runtime.condition import Condition
 from p2p.api.auth_middleware import AuthDependencies
@@ -12,7 +13,7 @@ from p2p.auth.expiry_warnings import check_certificate_expiry
 from p2p.auth.request_signatures import RequestVerifier
 from p2p.auth.schema_fence import OutdatedNodeFence
 from p2p.auth.secret_reloader import SecretReloader, ignored_file_conditions
-from p2p.auth.token_credentials import ADMIN_VARIABLE, Credentials, load_credentials
+from p2p.auth.token_credentials import ADMIN_VARIABLE, Credentials, folder_token_path, load_credentials
 from p2p.transport.request_source import normalize_address
 from p2p.transport.server.cross_site import parse_public_origin
 from p2p.transport.server.refusal_log import RefusalLog
@@ -37,6 +38,7 @@ class ListenerSecurity:
     public_url: str | None = None
     reloader: SecretReloader = field(default_factory=SecretReloader)  # reloads the tokens and both TLS contexts
     tls_files: ReloadingTlsContexts | None = None
+    token_folder: Path | None = None  # the data folder, if the admin token in it is this node's
 
     def tls_and_reload_problems(self, node: str, now: float) -> Iterator[Condition]:
         """Yield a condition for each secret file that is unreadable or ignored, and each expiring certificate."""
@@ -71,6 +73,7 @@ class ListenerSecurity:
             epoch=epoch,
             cluster=cluster or ClusterTokenVerifier(),
             public_url=self.public_url,
+            token_folder=self.token_folder,
             fence=fence or OutdatedNodeFence(),
         )
 
@@ -109,6 +112,8 @@ def load_listener_security(node: NodeSettings, environment: Mapping[str, str]) -
     if client_tls is not None:
         tls = create_node_key_context(node.data_dir, tls)
 
+    is_folder_token_implicit = credentials.admin is None and credentials.spending is not None
+    uses_folder_token = is_folder_token_implicit or node.admin_token_file == folder_token_path(node.data_dir)
     warning = plain_http_warning(node.host, tls=tls is not None, token=credentials.admin is not None)
     return ListenerSecurity(
         credentials=credentials,
@@ -119,6 +124,7 @@ def load_listener_security(node: NodeSettings, environment: Mapping[str, str]) -
         public_url=node.public_url,
         reloader=reloader,
         tls_files=tls_files,
+        token_folder=node.data_dir.absolute() if uses_folder_token else None,
     )
 
 

@@ -16,6 +16,7 @@ from collections.abc import Callable
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import AddViewToken
 from managers.state.ports import StateSource
+from managers.state.records.members import RENTER
 from p2p.auth.node_key import encode_base64url
 from p2p.auth.principals import Principal
 from p2p.auth.token_credentials import AccessGrant, Credentials, SecretToken, is_well_formed_token
@@ -79,6 +80,11 @@ class ClusterTokenVerifier:
     def has_admin_token(self) -> bool:
         """Whether the cluster has an admin token."""
         return self._cluster_state.admin_token is not None
+
+    @property
+    def has_renter(self) -> bool:
+        """Whether a node of the cluster rents machines, or has done so."""
+        return RENTER in self._cluster_state.roles
 
     async def authenticate(self, text: str) -> AccessGrant | None:
         """Return what a view token or the cluster's admin token allows, or None for an unknown token.

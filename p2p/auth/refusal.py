@@ -11,4 +11,4 @@ class Refusal:
     code: str
     status: int  # the HTTP status
     message: str
-    details: Mapping[str, float] = field(default_factory=dict)
+    details: Mapping[str, str | float] = field(default_factory=dict)

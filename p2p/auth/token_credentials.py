@@ -1,17 +1,20 @@
 """Loads and checks the admin token and the cluster token, from files or from the environment.
 
+A node with a provider's API key always has a token for spending: its admin token, or else one in its data folder.
 A token has at least 16 characters. Its text appears in no message. Tokens are compared by SHA-256, in constant time.
 """
 
 import hashlib
 import hmac
 import re
+import secrets
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from p2p.auth.node_key import IDENTITY_FOLDER
 from p2p.auth.principals import Principal, always_valid
-from p2p.auth.private_files import read_private_file, remove_group_access
+from p2p.auth.private_files import create_private_file, make_private_folder, read_private_file, remove_group_access
 from ringrift_core.config.environment import ConfigError, clean_env_value, read_secret
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.readers.text_decoding import decode_text
@@ -19,6 +22,8 @@ from ringrift_core.errors import StorageError
 
 ADMIN_VARIABLE = "RINGRIFT_ADMIN_TOKEN"
 CLUSTER_VARIABLE = "RINGRIFT_CLUSTER_AUTH_TOKEN"
+API_KEY_NAMES = ("VAST_API_KEY", "RUNPOD_API_KEY")
+NEW_TOKEN_BYTES = 32
 CHARS_MIN = 16
 CHARS_MAX = 512
 CHARACTERS = re.compile("[A-Za-z0-9._~+/=-]+")  # the characters of a token, which need no escaping in a header
@@ -37,17 +42,17 @@ class SecretToken:
 
     __slots__ = ("_digest", "_text")
 
-    def __init__(self, text: str, source: str) -> None:
+    def __init__(self, text: str, source: str, advice: str = ADVICE) -> None:
         """Validate a token's text.
 
         Raises ConfigError if the text is too short or cannot be sent in a header. The message names `source`, never the
         text.
         """
         if len(text) < CHARS_MIN:
-            raise ConfigError(f"{source}: a token needs at least {CHARS_MIN} characters; {ADVICE}")
+            raise ConfigError(f"{source}: a token needs at least {CHARS_MIN} characters; {advice}")
         if not is_well_formed_token(text):
             raise ConfigError(
-                f"{source}: a token must be a single line of at most {CHARS_MAX} letters, digits and -._~+/=; {ADVICE}"
+                f"{source}: a token must be a single line of at most {CHARS_MAX} letters, digits and -._~+/=; {advice}"
             )
         self._text = text
         self._digest = _hash_token(text)
@@ -79,7 +84,7 @@ class AccessGrant:
 class Credentials:
     """The tokens that a node accepts."""
 
-    __slots__ = ("_accepted", "admin", "cluster", "conflicts")
+    __slots__ = ("_accepted", "admin", "cluster", "conflicts", "spending")
 
     def __init__(
         self,
@@ -87,6 +92,7 @@ class Credentials:
         cluster: SecretToken | None = None,
         more: Sequence[SecretToken] = (),
         conflicts: Sequence[str] = (),
+        spending: SecretToken | None = None,
     ) -> None:
         """Collect a node's tokens.
 
@@ -99,6 +105,7 @@ class Credentials:
         self.admin = admin
         self.cluster = cluster  # the one that this node presents to others
         self.conflicts = conflicts  # from `find_token_conflicts`
+        self.spending = spending  # the admin's token where money is at stake; it differs only if `admin` is None
 
     def replace(self, renewed: "Credentials") -> None:
         """Accept and present the tokens of `renewed` from now on."""
@@ -106,10 +113,12 @@ class Credentials:
         self.admin = renewed.admin
         self.cluster = renewed.cluster
         self.conflicts = renewed.conflicts
+        self.spending = renewed.spending
 
     def authenticate(self, text: str) -> Principal | None:
         """Return the principal that a token proves, or None for an unknown token."""
-        is_admin = self.admin is not None and self.admin.matches(text)
+        admin = self.admin or self.spending
+        is_admin = admin is not None and admin.matches(text)
         is_cluster = sum(token.matches(text) for token in self._accepted) > 0  # compares with all, in constant time
         if is_admin:
             return Principal.ADMIN
@@ -121,7 +130,7 @@ class Credentials:
 
     def secret_texts(self) -> tuple[str, ...]:
         """Return the secret texts, for the filter that removes them from the logs."""
-        return tuple(token.reveal() for token in (self.admin, *self._accepted) if token is not None)
+        return tuple(token.reveal() for token in (self.admin or self.spending, *self._accepted) if token is not None)
 
     def __repr__(self) -> str:
         return f"Credentials(admin={self.admin}, cluster={self.cluster})"
@@ -144,7 +153,43 @@ def load_credentials(node: NodeSettings, environment: Mapping[str, str]) -> Cred
     admin = None if secret is None else SecretToken(*secret)
     accepted = load_cluster_tokens("node.cluster_token_file", node.cluster_token_file, environment)
     files = {ADMIN_VARIABLE: node.admin_token_file, CLUSTER_VARIABLE: node.cluster_token_file}
-    return Credentials(admin, next(iter(accepted), None), accepted[1:], find_token_conflicts(files, environment))
+    return Credentials(
+        admin=admin,
+        cluster=next(iter(accepted), None),
+        more=accepted[1:],
+        conflicts=find_token_conflicts(files, environment),
+        spending=_load_spending_token(node.data_dir, admin, environment),
+    )
+
+
+def has_api_key(environment: Mapping[str, str]) -> bool:
+    """Whether a node with this environment can rent machines."""
+    return any(read_secret(name, environment) is not None for name in API_KEY_NAMES)
+
+
+def folder_token_path(data_dir: Path) -> Path:
+    """Return where a data folder keeps the admin token that RingRift has created for it."""
+    return data_dir / IDENTITY_FOLDER / "admin.token"
+
+
+def ensure_folder_token(data_dir: Path, token: SecretToken | None = None) -> SecretToken:
+    """Return the admin token in a data folder. If there is none, store `token` or a new one, for this user only."""
+    path = folder_token_path(data_dir)
+    if not path.exists():
+        make_private_folder(path.parent)
+        text = secrets.token_urlsafe(NEW_TOKEN_BYTES) if token is None else token.reveal()
+        create_private_file(path, f"{text}\n".encode())
+    remove_group_access(path, data_dir)
+    return SecretToken(_read_token_file(ADMIN_VARIABLE, "the admin token", path), str(path))
+
+
+def _load_spending_token(
+    data_dir: Path, admin: SecretToken | None, environment: Mapping[str, str]
+) -> SecretToken | None:
+    """A folder keeps its token after a start without the key, because the next start may have the key again."""
+    if not has_api_key(environment) and not folder_token_path(data_dir).exists():
+        return None
+    return admin or ensure_folder_token(data_dir)
 
 
 def find_token_conflicts(files: Mapping[str, Path | None], environment: Mapping[str, str]) -> list[str]:

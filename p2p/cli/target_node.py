@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2p.transport.client.errors import NodeNotRunningError, NodeUnreachable
+from p2p.transport.client.errors import NodeNotRunningError, NodeRefusal, NodeUnreachable
 from ringrift_core.config.environment import (
     DEFAULT_URL,
     URL,
@@ -112,10 +112,33 @@ def call_node(node: NodeTarget, path: str, method: str = "GET", body: Mapping[st
     """
     try:
         return node.client.request(method, path, body)
+    except NodeRefusal as error:
+        if node.http is None or not error.data_dir or not _is_folder_of_node(Path(error.data_dir), node.http.url):
+            raise
+        return call_node(NodeTarget(data_dir=Path(error.data_dir)), path, method, body)
     except NodeUnreachable as error:
         if node.http is None and not isinstance(error, NodeNotRunningError):
             raise RingriftError(str(error)) from error
         raise
+
+
+def _is_folder_of_node(data_dir: Path, url: str) -> bool:
+    """Whether this user owns the node in a folder, and it is the one at a URL.
+
+    Any local user can listen on a free port and name a folder. So the folder's token is never sent there.
+    """
+    from urllib.parse import urlsplit
+
+    from ringrift_core.config.address_parsing import is_loopback_host
+
+    address = urlsplit(url)
+    if not is_loopback_host(address.hostname or ""):
+        return False
+    try:
+        config = json.loads(NodeTarget(data_dir=data_dir).client.request("GET", "/config"))
+    except RingriftError, OSError:
+        return False
+    return bool(config["settings"]["node"]["port"] == address.port)
 
 
 def parse_response[ResponseT: "BaseModel"](schema: type[ResponseT], content: bytes) -> ResponseT:

@@ -10,7 +10,8 @@ let show = () => {};
  * Opens the dialog. `title`, `text` (what will happen, what is kept), `verb` (on the button), `method`, `path`, `body`;
  * `typed`: a name that must be typed first; `amount`: a number for the body (`name`, `label`, `value`); `done`: called
  * with the answer; `content`: something to show instead; `fields`: more inputs, which `readFields` turns from FormData
- * into a part of the body; `send`: gets the FormData and makes the requests itself, instead of `path`.
+ * into a part of the body; `send`: gets the FormData and makes the requests itself, instead of `path`;
+ * `spends`: needs the admin token on the node's own machine too.
  */
 export const confirm = (request) => show(request);
 
@@ -38,7 +39,8 @@ function Request({ request, session, close }) {
   const [error, setError] = useState('');
   const [isBusy, setBusy] = useState(false);
   const [typed, setTyped] = useState('');
-  const needsToken = request.signsIn || !mayChange(session);
+  const [lacksToken, setLacksToken] = useState(false); // the node wants a token for this change, as it can spend money
+  const needsToken = request.signsIn || !mayChange(session) || lacksToken || (request.spends && !hasSignedIn());
   const send = async (event) => {
     event.preventDefault();
     const given = new FormData(event.target);
@@ -57,6 +59,7 @@ function Request({ request, session, close }) {
       close(answer?.text ?? request.after ?? '');
     } catch (problem) {
       setError(problem.message);
+      if (problem.status === 401) setLacksToken(true);
     }
     setBusy(false);
   };
@@ -76,7 +79,8 @@ function Request({ request, session, close }) {
     ${needsToken &&
     html`<label>${request.signsIn ? 'Token' : 'Admin token'}
         <input type="password" name="token" required autocomplete="off" /></label>
-      <p class="t f">The token is exchanged for a session cookie and not stored.</p>`}
+      <p class="t f">${request.spends && 'Unless you have set one, it is in identity/admin.token in the data folder. '
+        }The token is exchanged for a session cookie and not stored.</p>`}
     <p class="error" role="alert">${error}</p>
     <div class="acts">
       <button class="b p" disabled=${!isReady}>${request.verb ?? request.title}</button>

@@ -13,6 +13,7 @@ const budget = (plan) => ({
   text: 'The budget covers everything this cluster has ever rented. When it is used up, all machines are released.',
   verb: 'Change budget',
   path: 'admin/budget',
+  spends: true,
   amount: { name: 'budget_dollars', label: 'Total budget in dollars', value: plan.budget_dollars },
   after: 'The budget was changed.',
 });
@@ -22,6 +23,7 @@ export const END_ALL = {
   text: 'All rented machines are destroyed at once. Games that were not copied to another machine are lost.',
   verb: 'Shut down all machines',
   path: 'admin/budget',
+  spends: true,
   body: { end_all: true },
   typed: 'end all',
   after: 'All rented machines are being destroyed.',

@@ -1,8 +1,8 @@
 """What renting needs from a running cluster: guest invitations, draining, and addresses that machines can reach.
 
 Rented machines join as guests, each with its own token: they compute, and never vote. Their owners can read
-everything on them, so the cluster token never goes there. If they cannot call the cluster, or cannot download RingRift,
-they reach this node through a tunnel (tunnels.py).
+everything on them, so the cluster token never goes there. Unless they are known to reach the cluster and a source
+of RingRift, they reach this node through a tunnel (tunnels.py).
 """
 
 from collections.abc import Callable, Collection
@@ -16,14 +16,20 @@ from managers.local_node import LocalNode
 from managers.rental.cluster_view import ClusterView
 from managers.rental.cost_report import JoinRoute
 from managers.rental.view_builder import RenterObservations, build_cluster_view
+from managers.state.cluster_state import ClusterState
 from managers.state.commands import CommandPayload, Drain, RequestFinalTests, SetRentalPauses
 from managers.state.records.members import RENTER
+from p2p.auth.token_credentials import CLUSTER_VARIABLE
+from p2p.membership.addresses.advertised import configured_address
 from p2p.membership.join.bootstrap import NodeContact, list_voter_contacts
 from p2p.membership.join.guest_tokens import create_join_token
 from p2p.membership.member_admin import MemberAdmin
 from p2p.rental.launch_spec import TUNNEL_ADDRESS
 from p2p.rental.source_package import SourcePackage
+from p2p.transport.request_source import is_ip_address
 from p2p.transport.server.error_responses import RequestError
+from ringrift_core.config.environment import copy_environment, read_secret
+from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.errors import RingriftError
 
 LOCAL_ENDINGS = (
@@ -64,7 +70,7 @@ class LiveClusterAdapter:
         view = build_cluster_view(self._node.state, self._node.settings, self._observe(), self.find_join_problem())
         return replace(view, uses_tunnels=self.join_route.uses_tunnels)
 
-    async def create_join_token(self, for_s: float) -> tuple[str, str]:
+    async def create_join_token(self, for_s: float, *, begins_rental: bool = False) -> tuple[str, str]:  # noqa: ARG002
         """Invite a new node for `for_s` seconds, and return its name and its join token."""
         if problem := self.find_join_problem():
             raise RingriftError(problem)
@@ -99,10 +105,9 @@ class LiveClusterAdapter:
     @property
     def join_route(self) -> JoinRoute:
         """How new machines reach the cluster."""
-        voter_addresses = [contact.address for contact in list_voter_contacts(self._node.state)]
-        settings = self._node.settings
-        route = choose_join_route(self._own_addresses, voter_addresses, self._apis, settings.rental.source)
-        return route if settings.node.port else JoinRoute(addresses=route.addresses)  # a tunnel leads to that port
+        node = self._node
+        route = choose_join_route(node.state, node.name, self._own_addresses, self._apis, node.settings.rental.source)
+        return route if node.settings.node.port else JoinRoute(addresses=route.addresses)  # a tunnel leads to that port
 
     @property
     def package_download_url(self) -> str:
@@ -119,7 +124,7 @@ class LiveClusterAdapter:
     @property
     def _own_addresses(self) -> tuple[str, ...]:
         member = self._node.state.members.get(self._node.name)
-        return () if member is None else member.addresses
+        return () if member is None else select_known_addresses(self._node.settings.node, member.addresses)
 
     def _list_contacts(self) -> tuple[NodeContact, ...]:
         """The voters that a new machine reaches. Only a voter can send it the state."""
@@ -134,6 +139,8 @@ class LiveClusterAdapter:
 
     def find_join_problem(self) -> str:
         """Why a new machine could not join; "" if nothing is known to prevent it."""
+        if problem := explain_open_cluster(self._node.state, self._node.settings.node):
+            return problem
         if not self._list_contacts():
             return describe_unreachable([contact.address for contact in list_voter_contacts(self._node.state)])
         if not self.package_download_url:
@@ -146,13 +153,48 @@ class LiveClusterAdapter:
             raise RingriftError(f"{payload.kind} was refused: {result.reason}")
 
 
+def select_known_addresses(node: NodeSettings, addresses: Collection[str]) -> tuple[str, ...]:
+    """Return those of a node's addresses that its owner has written, and IP addresses at which it has been reached.
+
+    The others are host names, which may resolve only in one network or nowhere, and the default of loopback.
+    """
+    written = configured_address(node) if node.advertise is not None or "host" in node.model_fields_set else None
+    return tuple(
+        address
+        for address in addresses
+        if address == written or (is_ip_address(_host(address)) and _classify_host_scope(_host(address)) != "machine")
+    )
+
+
 def choose_join_route(
-    own_addresses: Collection[str], voter_addresses: Collection[str], apis: Collection[str], source: str | None
+    state: ClusterState, node: str, own_addresses: Collection[str], apis: Collection[str], source: str | None
 ) -> JoinRoute:
-    """Let machines call the cluster if they can reach a voter and a `source` of RingRift, and use tunnels otherwise."""
-    addresses = tuple(address for address in voter_addresses if is_reachable_from_provider(address, apis))
-    can_download = source is not None or any(is_reachable_from_provider(address, apis) for address in own_addresses)
-    return JoinRoute(addresses=addresses, uses_tunnels=not (addresses and can_download))
+    """Let machines call the cluster if they can reach a voter and a `source` of RingRift, and use tunnels otherwise.
+
+    `own_addresses` are the known addresses of the renting `node`.
+    """
+    own = [address for address in own_addresses if is_reachable_from_provider(address, apis)]
+    voters = (contact.address for contact in list_voter_contacts(state) if contact.node != node)
+    others = [address for address in voters if is_reachable_from_provider(address, apis)]
+    if is_non_voter(state, node):  # only a voter can send the state, so a tunnel would only serve the download
+        can_download = source is not None or bool(own)
+        return JoinRoute(addresses=tuple(others), uses_tunnels=not (others and can_download))
+    has_public_voter = source is not None and any(is_ip_address(_host(address)) for address in others)
+    return JoinRoute(addresses=(*own, *others), uses_tunnels=not (own or has_public_voter))
+
+
+def is_non_voter(state: ClusterState, node: str) -> bool:
+    """Whether a node is a member of a cluster in which only others vote."""
+    return node in state.members and bool(state.acting_voters) and node not in state.acting_voters
+
+
+def explain_open_cluster(state: ClusterState, node: NodeSettings) -> str:
+    """Say why a node must not rent in a cluster that others can join without a token. Return "" if it may."""
+    has_token = node.cluster_token_file is not None or read_secret(CLUSTER_VARIABLE, copy_environment()) is not None
+    own_nodes = [member for member in state.members.values() if not member.is_guest]
+    if has_token or len(own_nodes) <= 1:
+        return ""
+    return f"any user of this machine could join the cluster and spend money: set {CLUSTER_VARIABLE} on all its nodes"
 
 
 def describe_unreachable(addresses: Collection[str]) -> str:
@@ -166,8 +208,12 @@ def is_reachable_from_provider(address: str, apis: Collection[str]) -> bool:
 
     A provider whose API is in a private network, or on this machine, is taken to have its machines there too.
     """
-    scope = _classify_host_scope(address.rpartition(":")[0].strip("[]"))
+    scope = _classify_host_scope(_host(address))
     return scope == "internet" or {_classify_host_scope(urlsplit(url).hostname or "") for url in apis} == {scope}
+
+
+def _host(address: str) -> str:
+    return address.rpartition(":")[0].strip("[]")
 
 
 def _classify_host_scope(host: str) -> Literal["internet", "network", "machine"]:

@@ -100,7 +100,9 @@ async def change_budget(page: Page) -> None:
     await page.press("Enter")
     await page.until("document.querySelector('dialog[open] input[type=number]')")
     await page.js("document.querySelector('dialog input').value = ''")
-    await page.press(*"55", "Enter")
+    await page.press(*"55")
+    await page.js("document.querySelector('dialog input[type=password]').focus()")  # spending always needs the token
+    await page.press(*"secret", "Enter")
     await page.until("!document.querySelector('dialog[open]')")
 
 
@@ -132,6 +134,7 @@ def test_every_action_has_its_keys():
         assert "/admin/rollback" in orders[-1]
         await change_budget(page)
         assert orders[-1] == "/admin/budget {'budget_dollars': 55}"
+        await page.js("sessionStorage.clear()")
         prepared.cluster.may = ("look", "play")
         await go(page, "jobs/training-square8_2p-t1")
         await page.open(f"{prepared.url}#jobs/training-square8_2p-t1")

@@ -128,15 +128,15 @@ async def never_join(run: Run) -> None:
 
 
 async def crashes(run: Run) -> None:
+    """Only the cluster's training jobs crash, so the machines pass the proof."""
     run.cloud.program = crashing_trainer_node.MODULE
     run.shorten_runs()
     run.start()
-    await run.expect_cheap_end(RentalEndCause.PROOF_FAILED, "did not finish a training run")
+    await run.expect_cheap_end(RentalEndCause.LEARNING_BROKEN, "training jobs are failing")
     assert crashing_trainer_node.ERROR in run.output.rpartition("renting has ended: ")[2], "the error is not shown"
 
 
 async def trial(run: Run) -> None:
-    run.shorten_runs()
     run.start("--trial")
     await run.expect_cheap_end(RentalEndCause.TRIAL_FINISHED, "the trial has passed")
     assert await run.wait_for_exit() == 0, "the command failed"

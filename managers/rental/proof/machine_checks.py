@@ -1,4 +1,4 @@
-"""The steps of a proof that a machine carries out on request: the GPU check and its own shutdown. Pure.
+"""The steps of a proof that a machine carries out on request: the GPU check, two tiny jobs and its shutdown. Pure.
 
 The machine that is to shut itself down drains like any other. The renter then asks it instead of calling the provider,
 and only the provider's list counts as success. If the machine's key is refused, a provider's own stop time may do.
@@ -8,7 +8,8 @@ from managers.rental.cluster_view import ClusterView
 from managers.rental.ledger import Ledger, Rental, RentalPhase
 from managers.rental.ledger_updates import penalize_hosts, with_phase
 from managers.rental.machine_health import FAULT_FAILURES
-from managers.rental.proof.records import ProofStep, StepOutcome, StepResult, failed, passed
+from managers.rental.proof.records import JOB_STEPS, ProofStep, ProviderProof, StepOutcome, StepResult, failed, passed
+from managers.rental.proof.verdict import STEP_GOALS
 from managers.rental.provider import MachineStatus
 from ringrift_core.config.rental_section import RentalSettings
 
@@ -26,7 +27,20 @@ def list_due_checks(ledger: Ledger) -> list[tuple[Rental, ProofStep]]:
             checks.append((rental, ProofStep.GPU))
         elif is_to_shut_down and not rental.absent_at and not proof.is_stop_scheduled:
             checks.append((rental, ProofStep.SHUTDOWN))
+        elif (job_step := _next_job_step(proof)) is not None and rental is _choose_job_machine(ledger, rental.provider):
+            checks.append((rental, job_step))
     return checks
+
+
+def _next_job_step(proof: ProviderProof) -> ProofStep | None:
+    return next((step for step in proof.pending_steps if step in JOB_STEPS), None)
+
+
+def _choose_job_machine(ledger: Ledger, provider: str) -> Rental | None:
+    """Return the machine that joined first. It does not wait for the others to start."""
+    rentals = ledger.rentals.values()
+    joined = (rental for rental in rentals if rental.provider == provider and rental.phase is RentalPhase.JOINED)
+    return min(joined, key=lambda rental: rental.since, default=None)
 
 
 def record_shutdown_request(ledger: Ledger, rental: Rental) -> Ledger:
@@ -65,10 +79,13 @@ def record_check_result(ledger: Ledger, machine: str, result: StepResult, now: f
             return _give_up_shutdown(ledger, rental, result.detail, now)
         return ledger  # the provider's list has to confirm it
 
+    if result.step in JOB_STEPS and result.outcome is not StepOutcome.FAILED:
+        return ledger.with_proof(rental.provider, proof.with_result(result))
+
     ledger = ledger.with_proof(rental.provider, proof.with_machine_result(machine, result))
     if result.outcome is not StepOutcome.FAILED:
         return ledger
-    ending = with_phase(rental, RentalPhase.ENDING, now, "it failed the GPU check")
+    ending = with_phase(rental, RentalPhase.ENDING, now, f"it did not {STEP_GOALS[result.step]}")
     return penalize_hosts(ledger.with_rentals(ending), [rental], now, FAULT_FAILURES)
 
 

@@ -18,7 +18,7 @@ class ProofStep(StrEnum):
     SHUTDOWN = "shutdown"
 
 
-JOB_STEPS = frozenset({ProofStep.TRAINING, ProofStep.GAUNTLET})  # their values are also the kinds of their jobs
+JOB_STEPS = frozenset({ProofStep.TRAINING, ProofStep.GAUNTLET})  # one machine runs a tiny job for each of these
 
 
 class StepOutcome(StrEnum):
@@ -40,7 +40,7 @@ class StepResult(StateRecord):
 class MachineCheckRequest(StateRecord):
     """A step of the proof that a rented machine carries out."""
 
-    step: Literal["gpu", "shutdown"]
+    step: Literal["gpu", "training", "gauntlet", "shutdown"]
 
 
 class MachineCheckResponse(StateRecord):

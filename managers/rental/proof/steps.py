@@ -1,11 +1,9 @@
 """Evaluates the steps of each provider's proof at every poll. Pure.
 
-The training run and the gauntlet are the cluster's ordinary jobs, of any game, so a proof wastes no work. One faulty
-host does not fail a proof: its machine is replaced, up to MACHINE_FAILURES_MAX.
+One faulty host does not fail a proof: its machine is replaced, up to MACHINE_FAILURES_MAX.
 """
 
-import re
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 
 from managers.rental.cluster_view import ClusterView
 from managers.rental.deadlines import EXPIRED
@@ -22,13 +20,16 @@ from managers.rental.proof.records import (
     skipped,
 )
 from managers.rental.proof.verdict import forget_expired_proofs, is_proof_required
-from managers.state.reason_messages import describe_job_end_reason
-from managers.state.records.jobs import ASSIGNED, Job, JobStatus
 from ringrift_core.config.rental_section import PROOF_MACHINES, RentalSettings
 
 # A step fails once this many machines have failed it. Hosts that never start are common, so joining gets two rounds.
-MACHINE_FAILURES_MAX = {ProofStep.JOIN: 2 * PROOF_MACHINES, ProofStep.GPU: 3, ProofStep.SHUTDOWN: 2}
-TRACEBACK_FRAMES = re.compile(r"Traceback \(most recent call last\):.*\s(?=[\w.]+(?:Error|Exception): )", re.DOTALL)
+MACHINE_FAILURES_MAX = {
+    ProofStep.JOIN: 2 * PROOF_MACHINES,
+    ProofStep.GPU: 3,
+    ProofStep.TRAINING: 2,
+    ProofStep.GAUNTLET: 2,
+    ProofStep.SHUTDOWN: 2,
+}
 POLL_GAP_MAX_S = 60.0  # a longer gap between polls means that the renter slept or was stopped, and does not count
 
 
@@ -46,8 +47,8 @@ def advance_proofs(ledger: Ledger, cluster: ClusterView, settings: RentalSetting
     for provider in sorted(providers):
         machines = [rental for rental in rentals if rental.provider == provider]
         proof = ledger.proofs.get(provider) or _begin_proof(machines, now)
-        ledger = ledger.with_proof(provider, _observe_machines(proof, machines, cluster, now))
-        ledger = _finish_steps(ledger, provider, machines, cluster, settings)
+        ledger = ledger.with_proof(provider, _observe_machines(proof, machines, now))
+        ledger = _finish_steps(ledger, provider, machines, settings)
         if ledger.proofs[provider].pending_steps == [ProofStep.SHUTDOWN]:
             ledger = advance_shutdown(ledger, provider, cluster, settings, now)
     return ledger
@@ -62,9 +63,7 @@ def _begin_proof(machines: Sequence[Rental], now: float) -> ProviderProof:
     return ProviderProof(polled_at=now, results=tuple(skipped(step, detail) for step in ProofStep))
 
 
-def _observe_machines(
-    proof: ProviderProof, machines: Sequence[Rental], cluster: ClusterView, now: float
-) -> ProviderProof:
+def _observe_machines(proof: ProviderProof, machines: Sequence[Rental], now: float) -> ProviderProof:
     """Advance the proof's clock, and record the machines that have just failed to start."""
     if not machines:
         return proof
@@ -72,8 +71,7 @@ def _observe_machines(
     has_joined = proof.first_joined_at is not None or any(rental.phase is RentalPhase.JOINED for rental in machines)
     if proof.pending_steps and has_joined:
         changes["first_joined_at"] = proof.first_joined_at or now
-        if cluster.work or proof.shutdown_machine:
-            changes["waited_s"] = proof.waited_s + min(max(0.0, now - proof.polled_at), POLL_GAP_MAX_S)
+        changes["waited_s"] = proof.waited_s + min(max(0.0, now - proof.polled_at), POLL_GAP_MAX_S)
 
     if ProofStep.JOIN in proof.pending_steps:
         for rental in machines:
@@ -83,13 +81,11 @@ def _observe_machines(
     return proof.model_copy(update=changes)
 
 
-def _finish_steps(
-    ledger: Ledger, provider: str, machines: Sequence[Rental], cluster: ClusterView, settings: RentalSettings
-) -> Ledger:
+def _finish_steps(ledger: Ledger, provider: str, machines: Sequence[Rental], settings: RentalSettings) -> Ledger:
     """Record the result of each pending step that has one. The first pending step fails when its time is up."""
     proof = ledger.proofs[provider]
     for step in proof.pending_steps:
-        result = _evaluate_step(step, proof, machines, ledger, cluster) or _find_repeated_failure(step, proof)
+        result = _evaluate_step(step, proof, machines) or _find_repeated_failure(step, proof)
         if result is not None and proof.failure is None:
             proof = proof.with_result(result)
 
@@ -100,21 +96,11 @@ def _finish_steps(
     return ledger.with_proof(provider, proof)
 
 
-def _evaluate_step(
-    step: ProofStep, proof: ProviderProof, machines: Sequence[Rental], ledger: Ledger, cluster: ClusterView
-) -> StepResult | None:
-    """Return the result of a step, or None if it has none yet. `advance_shutdown` evaluates the last step."""
-    if proof.first_joined_at is None or step is ProofStep.SHUTDOWN:
-        return None
+def _evaluate_step(step: ProofStep, proof: ProviderProof, machines: Sequence[Rental]) -> StepResult | None:
+    """Return the result of a step that depends on all machines, if it has one. machine_checks.py records the others."""
     if step is ProofStep.JOIN:
         return _evaluate_join(proof, machines)
-    if step is ProofStep.GPU:
-        return _evaluate_gpus(proof, machines)
-    if step is ProofStep.GAUNTLET and not cluster.plays_gauntlets:
-        return skipped(step, "promotion.skip_gauntlet is set")
-    rented_nodes = {rental.node_name for rental in ledger.rentals.values()}
-    jobs = [job for job in cluster.recent_jobs if job.kind == step]
-    return _evaluate_jobs(step, jobs, rented_nodes, proof.first_joined_at)
+    return _evaluate_gpus(proof, machines) if step is ProofStep.GPU else None
 
 
 def _evaluate_join(proof: ProviderProof, machines: Sequence[Rental]) -> StepResult | None:
@@ -137,33 +123,6 @@ def _evaluate_gpus(proof: ProviderProof, machines: Sequence[Rental]) -> StepResu
     if all(name in proof.machine_results for name in gpu_machines):
         return proof.machine_results[gpu_machines[0]]
     return None
-
-
-def _evaluate_jobs(
-    step: ProofStep, jobs: Sequence[Job], rented_nodes: Collection[str], first_joined_at: float
-) -> StepResult | None:
-    """Evaluate the recent training runs, or the recent gauntlets."""
-    rented_jobs = [job for job in jobs if job.node in rented_nodes]
-    for job in rented_jobs:
-        if job.status is JobStatus.SUCCEEDED:
-            return passed(step, f"{job.id} finished on {job.node}")
-    if any(job.status in ASSIGNED and not job.attempts for job in rented_jobs):
-        return None  # it may succeed although the job of another game has failed
-
-    for job in jobs:
-        if job.status is JobStatus.FAILED and (job.ended_at or 0.0) >= first_joined_at:
-            return failed(step, f"{job.id} failed on {job.node}: {_describe_error(job)}")
-
-    # The dispatcher offers these jobs to rented machines first, so a first attempt elsewhere means that none could.
-    for job in jobs:
-        if job.status is JobStatus.SUCCEEDED and not job.attempts and job.queued_at >= first_joined_at:
-            return skipped(step, f"{job.id} finished on {job.node}, as no rented machine could take it")
-    return None
-
-
-def _describe_error(job: Job) -> str:
-    """Return a job's error without the frames of a traceback, which would fill a one-line message."""
-    return TRACEBACK_FRAMES.sub("", describe_job_end_reason(job))
 
 
 def _find_repeated_failure(step: ProofStep, proof: ProviderProof) -> StepResult | None:

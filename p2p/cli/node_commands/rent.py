@@ -26,8 +26,6 @@ if TYPE_CHECKING:
     from p2p.rental.ledger_file import LedgerFile
     from ringrift_core.config.loading import LoadedSettings
 
-ALL_INTERFACES = "0.0.0.0"  # noqa: S104 - rented machines join from outside
-TOKEN_BYTES = 32
 
 FileArgument = Annotated[
     Path | None,
@@ -197,21 +195,19 @@ def rent_at_running_node(
 
 
 def load_rental_settings(file: Path | None, data_dir: Path | None, advertise: str | None = None) -> "LoadedSettings":
-    """Load the settings for a node that rents. By default it listens on all interfaces and has an admin token."""
-    from p2p.auth.token_credentials import ADMIN_VARIABLE
+    """Load the settings for a node that rents. It always has an admin token."""
+    from p2p.auth.token_credentials import ADMIN_VARIABLE, folder_token_path
     from p2p.cli.commands.loop import load_cli_settings
     from ringrift_core.config.environment import copy_environment, read_secret
-    from ringrift_core.config.loading import DEFAULT
 
     flags = {} if data_dir is None else {"node.data_dir": str(data_dir)}
     if advertise is not None:
         flags["node.advertise"] = advertise
     loaded = load_cli_settings(file, None, [], flags, None)
     node = loaded.settings.node
-    rental_defaults = {"node.host": ALL_INTERFACES} if loaded.provenance["node.host"] == DEFAULT else {}
     if node.admin_token_file is None and read_secret(ADMIN_VARIABLE, copy_environment()) is None:
-        rental_defaults["node.admin_token_file"] = str(node.data_dir / "identity" / "admin.token")
-    return load_cli_settings(file, None, [], {**flags, **rental_defaults}, None)
+        flags["node.admin_token_file"] = str(folder_token_path(node.data_dir))
+    return load_cli_settings(file, None, [], flags, None)
 
 
 def fetch_costs(
@@ -287,6 +283,7 @@ def run_machine_renter_node(
     """Run a renting node in the foreground, with the `dollars` of --budget or for a `trial`. Returns the exit code."""
     import asyncio
 
+    from p2p.auth.token_credentials import ensure_folder_token, folder_token_path
     from p2p.cli.commands.loop import run_foreground_node
     from p2p.cli.views.ending import print_ending
     from p2p.node.foreground_rental import accompany_rental, accompany_trial
@@ -298,9 +295,9 @@ def run_machine_renter_node(
     ledger_file = open_ledger_file(loaded)
     if dollars is None and trial is None:
         asyncio.run(save_plan_for_next_start(ledger_file, loaded.settings.rental.plan))
-    token_file = loaded.settings.node.admin_token_file
-    if token_file is not None and not token_file.exists():
-        create_admin_token(token_file)
+    node = loaded.settings.node
+    if node.admin_token_file == folder_token_path(node.data_dir):
+        ensure_folder_token(node.data_dir)
 
     companion = partial(accompany_rental, dollars=dollars) if trial is None else partial(accompany_trial, request=trial)
     options = NodeRunOptions(must_listen=True, companion=companion)
@@ -317,15 +314,3 @@ def run_machine_renter_node(
         finally:
             with suppress(StorageError, OSError):  # the node has reported a damaged ledger; the terminal may be closed
                 warn_machines_left(loaded, asyncio.run(ledger_file.read()))
-
-
-def create_admin_token(path: Path) -> None:
-    """Make an admin token that only this user can read."""
-    import secrets
-
-    from p2p.auth.private_files import create_private_file, make_private_folder
-    from ringrift_core.storage import make_folder
-
-    make_folder(path.parent.parent)
-    make_private_folder(path.parent)
-    create_private_file(path, f"{secrets.token_urlsafe(TOKEN_BYTES)}\n".encode())

@@ -30,19 +30,27 @@ from p2p.cli.views.rental_costs import format_forecast
 from p2p.membership.addresses.advertised import advertised_addresses
 from p2p.membership.join.bootstrap import list_voter_contacts
 from p2p.membership.repair.stored_state import read_stopped_node_state
-from p2p.rental.cluster_access import NO_SOURCE, choose_join_route, describe_unreachable
+from p2p.rental.cluster_access import (
+    NO_SOURCE,
+    choose_join_route,
+    describe_unreachable,
+    explain_open_cluster,
+    is_non_voter,
+    select_known_addresses,
+)
 from p2p.rental.cost_forecast import OFFERS_S, forecast_at_live_prices
 from p2p.rental.providers.api_keys import API_KEY_VARIABLES, read_api_keys
 from p2p.rental.providers.provider_factory import open_provider_client
 from p2p.rental.source_package import build_source_package
 from ringrift_core.config.address_parsing import NODE_PORT
-from ringrift_core.config.environment import copy_environment
-from ringrift_core.config.loading import COMMAND_LINE, LoadedSettings
+from ringrift_core.config.environment import copy_environment, provider_public_address
+from ringrift_core.config.loading import COMMAND_LINE, DEFAULT, LoadedSettings
 from ringrift_core.config.rental_section import RentalPlan, RentalSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError, StorageError
 
 EMPTY_LEDGER = Ledger(cluster="0" * 8, node="preview")
+ALL_INTERFACES = "0.0.0.0"  # noqa: S104 - other machines join from outside
 HALTED = "the cluster is halted; run `ringrift loop --resume`"
 
 
@@ -183,6 +191,7 @@ def preview_stopped_node(loaded: LoadedSettings, dollars: float | None, *, is_tr
             loaded = rent_games.add_budget_profile(loaded, state)
         games = rent_games.predict_games_at_start(loaded, state, folder)
 
+    loaded = _listen_for_other_machines(loaded, state)
     keys = read_api_keys(copy_environment())
     blockers = []
     try:
@@ -235,27 +244,32 @@ def _read_cluster_state(settings: Settings, folder: NodeFolder) -> ClusterState 
     return None
 
 
+def _listen_for_other_machines(loaded: LoadedSettings, state: ClusterState) -> LoadedSettings:
+    """Listen on all addresses if other machines have to call this node. Tunnels need only loopback."""
+    node = loaded.settings.node
+    unrented_count = sum(not state.is_rented(name) for name in {*state.members, *state.invitations})
+    has_peers = bool(node.peers) or unrented_count > 1
+    has_address = node.advertise is not None or provider_public_address(node.port) is not None
+    if loaded.provenance["node.host"] != DEFAULT or not (has_peers or has_address):
+        return loaded
+    settings = loaded.settings.model_copy(update={"node": node.model_copy(update={"host": ALL_INTERFACES})})
+    return replace(loaded, settings=settings, provenance={**loaded.provenance, "node.host": COMMAND_LINE})
+
+
 def _predict_join_route(settings: Settings, state: ClusterState, providers: Collection[str]) -> JoinRoute:
     """Return how rented machines will reach the node that is about to start."""
-    port = settings.node.port or NODE_PORT
-    own_addresses = advertised_addresses(settings.node.model_copy(update={"port": port}), reached=None)
-    voter_addresses = list(own_addresses)
-    contacts = list_voter_contacts(state)
-    if len(contacts) > 1 or _is_non_voter(settings, state):  # machines can join through any voter
-        voter_addresses += [contact.address for contact in contacts if contact.address not in own_addresses]
+    node = settings.node.model_copy(update={"port": settings.node.port or NODE_PORT})
+    own_addresses = select_known_addresses(node, advertised_addresses(node, reached=None))
     provider_urls = [settings.rental.provider_urls[provider] for provider in providers]
-    return choose_join_route(own_addresses, voter_addresses, provider_urls, settings.rental.source)
-
-
-def _is_non_voter(settings: Settings, state: ClusterState) -> bool:
-    node = settings.node.node_id
-    return node in state.members and bool(state.acting_voters) and node not in state.acting_voters
+    return choose_join_route(state, node.node_id, own_addresses, provider_urls, settings.rental.source)
 
 
 def _find_join_blockers(settings: Settings, state: ClusterState, route: JoinRoute) -> Iterator[str]:
     """Yield why rented machines could not join the node that is about to start, or not download RingRift from it."""
-    if _is_non_voter(settings, state) and not route.addresses:
+    if is_non_voter(state, settings.node.node_id) and not route.addresses:
         yield describe_unreachable([contact.address for contact in list_voter_contacts(state)])
+    if problem := explain_open_cluster(state, settings.node):
+        yield problem
     if settings.rental.source is None:
         try:
             build_source_package()

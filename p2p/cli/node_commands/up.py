@@ -2,7 +2,7 @@
 
 import shlex
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -78,6 +78,7 @@ def up(
     with lock_cluster_folder(node.data_dir.absolute()):
         require_free_ports(plans)
         ensure_cluster_token(plans[0].token_file)
+        share_spending_token(plans)
         ensure_certificate(plans[0])
         for leftover in find_unused_node_folders(plans):
             note = f"note: {leftover} is left over from a larger cluster and was not started; use --nodes to start it"
@@ -159,6 +160,17 @@ def ensure_cluster_token(path: Path) -> None:
     if not path.exists():
         create_private_file(path, f"{secrets.token_urlsafe(TOKEN_BYTES)}\n".encode())
     remove_group_access(path, path.parent)
+
+
+def share_spending_token(plans: "Sequence[NodeLaunchPlan]") -> None:
+    """Give nodes that can rent one token for spending, so that their leader accepts what the others forward."""
+    from p2p.auth.token_credentials import ensure_folder_token, has_api_key
+    from ringrift_core.config.environment import copy_environment
+
+    if has_api_key(copy_environment()):
+        token = ensure_folder_token(plans[0].folder)
+        for plan in plans[1:]:
+            ensure_folder_token(plan.folder, token)
 
 
 def ensure_certificate(plan: "NodeLaunchPlan") -> None:

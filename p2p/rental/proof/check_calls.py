@@ -1,6 +1,6 @@
-"""POST /cluster/rental-check: the renter asks a rented machine to check its GPUs or to shut itself down.
+"""POST /cluster/rental-check: the renter asks a rented machine to carry out a step of the proof.
 
-Both can take minutes, so the machine's service RENTAL_CHECKS does the work, and the renter repeats its request until
+A step can take minutes, so the machine's service RENTAL_CHECKS does the work, and the renter repeats its request until
 the response has a result.
 """
 
@@ -35,7 +35,9 @@ PATH = "/cluster/rental-check"
 CALL_S = 10.0
 BYTES_MAX = 16 << 10
 GPU_COMMAND = (sys.executable, "-P", "-m", "p2p.doctor.gpu.rental_check")
-GPU_CHECK_S = 600.0  # a new machine compiles the rules first
+JOBS_COMMAND = (sys.executable, "-P", "-m", "p2p.doctor.gpu.rental_jobs")
+CHECK_S = 900.0  # a new machine compiles the rules first
+ALL_CHECKS_S = len(ProofStep) * CHECK_S
 IDLE_S = 300.0  # interval of the service's progress reports while nothing is requested
 
 logger = logging.getLogger(__name__)
@@ -71,7 +73,7 @@ class MachineCheckRunner:
     @property
     def services(self) -> tuple[Service, ...]:
         """The service that does the work. Other machines do not run it."""
-        service = Service(name="RENTAL_CHECKS", run=self._run, progress_s=2 * GPU_CHECK_S + IDLE_S)
+        service = Service(name="RENTAL_CHECKS", run=self._run, progress_s=ALL_CHECKS_S + IDLE_S)
         return (service,) if self.is_rented_machine else ()
 
     async def handle_request(self, request: web.Request) -> web.Response:
@@ -85,11 +87,12 @@ class MachineCheckRunner:
         return json_response(MachineCheckResponse(result=self._results.get(step)))
 
     async def _run(self, beat: Beat) -> None:
-        await every(IDLE_S, self._run_requested_steps, timeout_s=2 * GPU_CHECK_S, wake=self._wake, beat=beat)
+        await every(IDLE_S, self._run_requested_steps, timeout_s=ALL_CHECKS_S, wake=self._wake, beat=beat)
 
     async def _run_requested_steps(self) -> None:
         for step in sorted(self._requested - self._results.keys()):
-            self._results[step] = await check_gpus() if step is ProofStep.GPU else await self._shut_down()
+            is_shutdown = step is ProofStep.SHUTDOWN
+            self._results[step] = await self._shut_down() if is_shutdown else await run_check_process(step)
 
     async def _shut_down(self) -> StepResult:
         logger.warning("shutting down this rented machine, to prove that it can do so without its cluster")
@@ -98,19 +101,19 @@ class MachineCheckRunner:
         return passed(ProofStep.SHUTDOWN, "the provider has accepted the request")
 
 
-async def check_gpus() -> StepResult:
-    """Run the comparison of GPU and CPU in a child process."""
+async def run_check_process(step: ProofStep) -> StepResult:
+    """Run the comparison of GPU and CPU, or a tiny job, in a child process."""
+    command = GPU_COMMAND if step is ProofStep.GPU else (*JOBS_COMMAND, step.value)
     try:
-        child = await run_child_async(GPU_COMMAND, GPU_CHECK_S, is_worker=True)
+        child = await run_child_async(command, CHECK_S, is_worker=True)
     except TimeoutError:
-        return failed(ProofStep.GPU, f"the comparison with the CPU did not finish within {GPU_CHECK_S:g} s")
+        return failed(step, f"the check did not finish within {CHECK_S:g} s")
     except OSError as error:
-        return failed(ProofStep.GPU, f"the comparison with the CPU did not start: {error}")
+        return failed(step, f"the check did not start: {error}")
     try:
         return StepResult.model_validate_json(_last_line(child.stdout))
     except ValidationError:
-        detail = f"the comparison with the CPU exited with code {child.returncode}: {_last_line(child.stderr)}"
-        return failed(ProofStep.GPU, detail)
+        return failed(step, f"the check exited with code {child.returncode}: {_last_line(child.stderr)}")
 
 
 def _last_line(output: str) -> str:

@@ -11,4 +11,5 @@ API_KEY_VARIABLES = {"vast": "VAST_API_KEY", "runpod": "RUNPOD_API_KEY"}  # vari
 def read_api_keys(environment: Mapping[str, str]) -> dict[str, SecretToken]:
     """Return the API keys that are set, by provider. Raise ConfigError for a malformed one."""
     secrets = ((name, variable, read_secret(variable, environment)) for name, variable in API_KEY_VARIABLES.items())
-    return {name: SecretToken(text, variable) for name, variable, text in secrets if text is not None}
+    advice = "copy the whole key from the provider's console"
+    return {name: SecretToken(text, variable, advice) for name, variable, text in secrets if text is not None}

@@ -52,8 +52,10 @@ class InvalidRequestError(RequestError, InvalidArgumentError):
 class NodeRefusal(RequestError):  # noqa: N818
     """The node has refused a request. The message is the node's own."""
 
-    def __init__(self, message: str, status: int, code: str = "") -> None:
+    def __init__(self, message: str, status: int, code: str = "", data_dir: str = "") -> None:
+        """`data_dir` is the folder that has the token which the request lacked, if the node has named one."""
         super().__init__(message, status, code=code)
+        self.data_dir = data_dir
 
 
 class ErrorBody(NamedTuple):

@@ -127,7 +127,7 @@ class NodeClient(ABC):
             message += f"; {TOKEN} is not the node's token"
         elif status == HTTPStatus.FORBIDDEN:
             message += f"; {TOKEN} must be a token with permission for this action"
-        return NodeRefusal(message, status, error.code)
+        return NodeRefusal(message, status, error.code, str(error.details.get("data_dir", "")))
 
     def _describe_missing_route(self, path: str) -> str:
         return f"the node has no route {path}: it runs another version of RingRift, or its leader does"

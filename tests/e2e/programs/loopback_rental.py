@@ -8,7 +8,7 @@ import json
 import sys
 from unittest.mock import AsyncMock, patch
 
-from managers.rental.proof.records import ProofStep, skipped
+from managers.rental.proof.records import skipped
 from p2p.cli.main import main
 from ringrift_core.config.environment import copy_environment
 from ringrift_core.config.loading import load_settings
@@ -22,14 +22,13 @@ def load_loopback_settings(*arguments, overrides=None, **options):
     return load_settings(*arguments, overrides=(overrides or {}) | loopback_settings, **options)
 
 
-def skip_step(step, *_):
+def skip_step(step):
     return skipped(step, "these machines compute nothing")
 
 
 if __name__ == "__main__":
     with (
         patch("ringrift_core.config.loading.load_settings", load_loopback_settings),
-        patch("managers.rental.proof.steps._evaluate_jobs", skip_step),
-        patch("p2p.rental.proof.check_calls.check_gpus", AsyncMock(return_value=skip_step(ProofStep.GPU))),
+        patch("p2p.rental.proof.check_calls.run_check_process", AsyncMock(side_effect=skip_step)),
     ):
         main()

@@ -113,11 +113,12 @@ class ProcessCluster:
     def request(self, name: str, method: str = "GET", path: str = "/status", body: object = None) -> JsonResponse:
         """A node's response, or {} without one. Tests poll with GET but send a write once, so it may take longer."""
         content = None if body is None else json.dumps(body)
+        token = None if method == "GET" else os.environ.get("RINGRIFT_ADMIN_TOKEN")
         with (
             suppress(OSError, http.client.HTTPException, ValueError),
             closing(self.connection(name, REQUEST_S if method == "GET" else DEADLINE_S)) as connection,
         ):
-            connection.request(method, path, content)
+            connection.request(method, path, content, {"Authorization": f"Bearer {token}"} if token else {})
             response: JsonResponse = json.loads(connection.getresponse().read())
             return response
         return {}

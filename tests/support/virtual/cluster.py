@@ -20,6 +20,7 @@ import pytest
 from aiohttp import web
 
 from managers.promotion.net_importer import NetImporter
+from p2p.auth.token_credentials import ADMIN_VARIABLE, CLUSTER_VARIABLE
 from p2p.cli import node as node_cli
 from p2p.exchange.shard_reader import ShardReaderProcess
 from p2p.membership.join.guest_tokens import redeem_join_token
@@ -79,7 +80,8 @@ class VirtualCluster(ProcessCluster):
     # ---- starting and stopping ----
 
     def start(self, name, peers=(), *own, environment=None, companion=None, display=None):
-        self.machines[name].environment = dict(environment or {})
+        hidden_tokens = dict.fromkeys((ADMIN_VARIABLE, CLUSTER_VARIABLE), "") if name.startswith("guest.") else {}
+        self.machines[name].environment = hidden_tokens | dict(environment or {})
         overrides = dict(map(parse_override, (*self.settings, *own)))
         overrides |= {"node.node_id": name, "node.port": self.ports[name], "node.data_dir": str(self.folder / name)}
         if peers:

@@ -3,8 +3,9 @@
 from contextlib import nullcontext
 from unittest.mock import AsyncMock
 
-from managers.rental.proof.records import ProofStep, passed
+from managers.rental.proof.records import passed
 from managers.rental.traffic_costs import TrafficPrice
+from p2p.auth.token_credentials import ADMIN_VARIABLE, CLUSTER_VARIABLE
 from p2p.rental.launch_spec import LOST_MINUTES
 from p2p.rental.own_machine import FIRST_SECONDS
 from p2p.rental.providers.provider_factory import open_provider_client
@@ -15,6 +16,7 @@ from tests.support.virtual.clock import rebind
 
 UNUSED_URL = "http://127.0.0.1:0"  # on loopback, so that machines may join nodes there
 API_KEY = {"VAST_API_KEY": KEY}  # the environment of a node that rents
+TOKENS = {ADMIN_VARIABLE: "admin-token-of-a-test", CLUSTER_VARIABLE: "cluster-token-of-a-test"}
 RENTED_MACHINE = {
     "CONTAINER_ID": "1", "CONTAINER_API_KEY": KEY, "RENTAL_URL": UNUSED_URL, LOST_MINUTES: "1", FIRST_SECONDS: "90",
 }  # fmt: skip
@@ -33,7 +35,9 @@ def open_market(cluster, hosts=1, *, has_stop_times=True):
 
 
 def connect_provider(cluster, open_account):
-    """Give nodes and commands the result of `open_account` in place of a provider's client. Its GPUs work."""
+    """Give nodes and commands the result of `open_account` in place of a provider's client. Its machines work."""
+    for name, token in TOKENS.items():  # a cluster that rents takes neither nodes nor changes without them
+        cluster.patch.setenv(name, token)
     rebind(cluster.patch, {open_provider_client: lambda *_: nullcontext(open_account())})
-    gpu_check = AsyncMock(return_value=passed(ProofStep.GPU, "virtual"))
-    cluster.patch.setattr("p2p.rental.proof.check_calls.check_gpus", gpu_check)
+    check = AsyncMock(side_effect=lambda step: passed(step, "virtual"))
+    cluster.patch.setattr("p2p.rental.proof.check_calls.run_check_process", check)

@@ -21,6 +21,7 @@ from p2p.cli.node import main
 from p2p.cli.node_commands import rent_trial
 from p2p.cli.node_commands.rent import load_rental_settings, run_machine_renter_node
 from p2p.cli.node_commands.rent_end_all import POLL_S
+from p2p.cli.target_node import NodeTarget, call_node
 from p2p.node.running import run_embedded_node
 from p2p.transport.client.errors import NodeRefusal
 from ringrift_core.config.loading import load_settings
@@ -137,6 +138,16 @@ def test_a_running_node_takes_the_budget_only_if_machines_can_join(rent, monkeyp
     assert json.loads(accepted.stdout)["plan"]["budget_dollars"] == 50
 
 
+@pytest.mark.parametrize("is_that_node", [True, False])
+def test_a_command_without_the_token_uses_the_folder_of_the_node_that_asks_for_it(monkeypatch, is_that_node):
+    config = {"settings": {"node": {"port": 1 if is_that_node else 2}}}
+    through_socket = Mock(side_effect=[json.dumps(config), b"done"])
+    monkeypatch.setattr("p2p.transport.client.unix_socket.SocketClient.request", through_socket)
+    http = Mock(url="http://localhost:1", request=Mock(side_effect=NodeRefusal("no token", 401, data_dir="/data")))
+    with nullcontext() if is_that_node else pytest.raises(NodeRefusal):
+        assert call_node(NodeTarget(http), "/admin/budget", "POST", {}) == b"done"
+
+
 def test_without_a_node_the_ledger_is_shown(tmp_path):
     assert run_cli("rent", "--data-dir", tmp_path, command=main).returncode == 3
     harness = LedgerHarness()
@@ -170,8 +181,8 @@ def test_a_trial_at_a_running_node_is_followed_until_it_ends(monkeypatch):
     running = apply_budget_request(LedgerHarness().ledger, request, 1.0)
     finished = running.with_end(RentalEndCause.TRIAL_FINISHED, "passed", 2.0)
     ledgers = (running, running, finished, running, running.with_renting_resumed())
-    call_node = Mock(side_effect=[build_stored_cost_report(ledger).model_dump_json().encode() for ledger in ledgers])
-    monkeypatch.setattr(rent_trial, "call_node", call_node)
+    responses = Mock(side_effect=[build_stored_cost_report(ledger).model_dump_json().encode() for ledger in ledgers])
+    monkeypatch.setattr(rent_trial, "call_node", responses)
     monkeypatch.setattr(rent_trial, "POLL_S", 0)
     assert rent_trial._run_at_running_node(None, request).end == finished.end
     with pytest.raises(RingriftError, match="renting continues"):
@@ -283,9 +294,19 @@ def test_a_ledger_without_machines_is_no_cause_for_a_warning(cli, tmp_path):
     assert cli("rent").stderr == ""
 
 
-def test_a_renting_node_is_public_and_has_a_token_unless_the_user_has_chosen(cli, tmp_path, monkeypatch):
-    default = load_rental_settings(None, tmp_path).settings.node
-    assert (default.host, default.admin_token_file) == ("0.0.0.0", tmp_path / "identity/admin.token")
+@pytest.mark.parametrize(
+    ("settings", "host"),
+    [({}, "127.0.0.1"), ({"node.advertise": PRIVATE[1]}, "0.0.0.0"), ({"node.peers": ["127.0.0.1:1"]}, "0.0.0.0")],
+)
+def test_a_renter_listens_on_loopback_unless_it_has_an_address_or_peers(rent, monkeypatch, settings, host):
+    monkeypatch.setattr("p2p.cli.node_commands.rent_preview._find_start_blockers", lambda *_: ())  # opens the port
+    rent.settings = {**URLS, **settings}
+    rent("--budget", 50)
+    assert rent.started_with.node.host == host
+
+
+def test_a_renting_node_has_a_token_unless_the_user_has_chosen(cli, tmp_path, monkeypatch):
+    assert load_rental_settings(None, tmp_path).settings.node.admin_token_file == tmp_path / "identity/admin.token"
     file = write_file(Path("plan.yaml"), "node: {host: 127.0.0.1, admin_token_file: mine}")
     chosen = load_rental_settings(file, None).settings.node
     assert (chosen.host, chosen.admin_token_file.name) == ("127.0.0.1", "mine")

@@ -60,6 +60,10 @@ def rent(cli, stub, starts, monkeypatch):
 def running(node):
     settings = {"node": {"node_id": "a"}, "games": [GAME], "rental": {"lost_minutes": 7, "vast_url": f"{URL}/other"}}
     node.train(GAME)
+    games = {"key": "games", "value": [GAME], "is_set": True, "default": None, "types": [], "choices": []}
+    games |= dict.fromkeys(("source", "allowed", "meaning"), "")
+    config = {"revision": 1, "writable": True, "reason": "", "settings": [games], "local": {}, "ignored": []}
+    node.responses["GET /config/cluster"] = config
     node.responses |= {"GET /costs": COSTS, "GET /config": {"settings": settings, "provenance": {}}}
     node.responses["POST /admin/budget"] = COSTS.model_copy(update={"dollars": 4.5})
     return node
@@ -197,14 +201,15 @@ def test_the_preview_says_how_the_machines_are_reached(rent):
     assert read_access("gpu.example.org:8770").startswith("the machines call gpu.example.org:8770,")
 
 
-def test_a_node_without_a_vote_needs_a_voter_that_machines_can_reach(rent, stub, stopped_cluster):
+def test_a_node_without_a_vote_needs_a_voter_that_machines_can_reach(rent, stub, stopped_cluster, monkeypatch):
+    monkeypatch.setenv("RINGRIFT_CLUSTER_AUTH_TOKEN", "cluster-token-of-a-test")
     for name in "avw":
         stopped_cluster.join(name, addresses=("192.168.1.7:8770",))
     stopped_cluster.do(SetVoters(voters=("v", "w")))
     options = "--budget 50 --advertise 192.168.1.7:8770"
     settings = {"node": {"node_id": "a"}}
     assert "rent on a voter" in read_forecast(rent, options, settings).blockers[0]
-    stub(f"{PREVIEW}.list_voter_contacts", [SimpleNamespace(address="127.0.0.1:1")])
+    stub("p2p.rental.cluster_access.list_voter_contacts", [SimpleNamespace(node="v", address="127.0.0.1:1")])
     assert read_forecast(rent, options, settings).blockers == []
 
 

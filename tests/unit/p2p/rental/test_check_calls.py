@@ -48,7 +48,7 @@ def test_a_cloud_machine_that_a_user_has_set_up_refuses_to_shut_down(monkeypatch
 )
 def test_the_result_or_the_crash_of_the_gpu_check_is_reported(monkeypatch, program, outcome):
     monkeypatch.setattr(check_calls, "GPU_COMMAND", (sys.executable, "-S", "-c", program))
-    result = asyncio.run(check_calls.check_gpus())
+    result = asyncio.run(check_calls.run_check_process(ProofStep.GPU))
     assert result.outcome == outcome
     assert result.detail.endswith("why")
 
@@ -87,4 +87,4 @@ async def test_a_requested_shutdown_runs_at_once_and_only_once(monkeypatch, erro
         service.cancel()
     assert results[0] is None
     assert results[1]["outcome"] == results[2]["outcome"] == outcome
-    assert runner.services[0].progress_s > 2 * check_calls.GPU_CHECK_S
+    assert runner.services[0].progress_s > 2 * check_calls.CHECK_S

@@ -21,13 +21,13 @@ PACKAGE = SourcePackage(b"", "0" * 64)
 GUEST = "guest.aaaaaaaa"
 
 
-def build_adapter(package=PACKAGE, admin=None, observe=None, address="owner.example:8770"):
+def build_adapter(package=PACKAGE, admin=None, observe=None, address="owner.example:8770", *, is_written=True):
     cluster = StateBuilder("a")
     cluster.join(addresses=(address,))
     cluster.do(SetVoters(voters=("a",)))
     cluster.do(InitClusterId(cluster_id="0123abcd" * 4))
     cluster.join(GUEST, raft_address="")
-    node = StubNode(cluster, settings=Settings())
+    node = StubNode(cluster, settings=Settings(node={"advertise": address} if is_written else {}))
     return cluster, LiveClusterAdapter(node, admin, ["https://api.example"], lambda: package, observe)
 
 
@@ -88,18 +88,38 @@ def test_the_view_includes_the_observations_of_the_node():
 
 
 @pytest.mark.parametrize(
-    ("own", "voter", "source", "uses_tunnels"),
+    ("address", "is_written", "uses_tunnels"),
     [
-        (["owner.example:8770"], "owner.example:8770", None, False),
-        (["laptop:8770"], "server.example:8770", "https://example.org/a.tar", False),
-        (["laptop:8770"], "server.example:8770", None, True),
-        (["laptop:8770"], "laptop:8770", "https://example.org/a.tar", True),
-        ([], "server.example:8770", None, True),  # it has joined from behind NAT
-        (["laptop.fritz.box:8770"], "laptop.fritz.box:8770", None, True),
+        ("owner.example:8770", True, False),
+        ("owner.example:8770", False, True),  # the host name of the machine
+        ("8.8.8.8:8770", False, False),  # another node has reached it there
+        ("192.168.1.7:8770", True, True),
+        ("laptop.fritz.box:8770", True, True),
     ],
 )
-def test_tunnels_are_used_only_for_lack_of_an_address(own, voter, source, uses_tunnels):
-    assert choose_join_route(own, [voter], ["https://api.example"], source).uses_tunnels == uses_tunnels
+def test_tunnels_are_used_unless_a_public_address_is_written_or_was_reached(address, is_written, uses_tunnels):
+    _, adapter = build_adapter(address=address, is_written=is_written)
+    assert adapter.join_route.uses_tunnels == uses_tunnels
+
+
+@pytest.mark.parametrize(
+    ("voters", "address", "uses_tunnels"),
+    [("ab", "server.homenetwork:8770", True), ("ab", "8.8.8.8:8770", False), ("b", "server.example:8770", False)],
+)
+def test_the_name_of_another_voter_is_relied_on_only_without_a_vote(voters, address, uses_tunnels):
+    cluster, _ = build_adapter(address="laptop:8770")
+    cluster.join("b", addresses=(address,))
+    cluster.do(SetVoters(voters=tuple(voters)))
+    route = choose_join_route(cluster.state, "a", (), ["https://api.example"], "https://example.org/a.tar")
+    assert (route.addresses, route.uses_tunnels) == ((address,), uses_tunnels)
+
+
+def test_several_own_nodes_rent_only_with_a_cluster_token(monkeypatch):
+    cluster, adapter = build_adapter()
+    cluster.join("b")
+    assert "could join the cluster" in adapter.find_join_problem()
+    monkeypatch.setenv("RINGRIFT_CLUSTER_AUTH_TOKEN", "cluster-token-of-a-test")
+    assert adapter.find_join_problem() == ""
 
 
 @threadless

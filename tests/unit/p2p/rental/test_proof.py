@@ -9,20 +9,15 @@ from managers.rental.cluster_view import ClusterView, RentedNodeActivity
 from managers.rental.ledger import Ledger, RentalEndCause, RentalPhase, machine_node_name
 from managers.rental.proof.records import ProofStep, failed, passed
 from managers.rental.provider import MachineLaunchSpec
-from managers.state.records.jobs import Job, JobStatus
-from managers.state.records.tasks import GauntletTask
 from p2p.rental.renter import POLL_S, Renter
 from p2p.rental.stopped_node import OfflineClusterStub
 from p2p.transport.client.signed_calls import CallError
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from tests.clouds.account import Account
 from tests.clouds.market import HOUR, Host, Market, StartBehavior
-from tests.support.builders.cluster_state import GAME, training
 from tests.support.system.virtual_time import run_virtual
 
 MACHINES = 5
-CRASH = 'Traceback (most recent call last): File "job.py", line 1 raise OSError(text) OSError: it crashed'
-TASKS = {"training": training(), "gauntlet": GauntletTask.model_construct(game=GAME)}
 
 
 class Rehearsal(OfflineClusterStub):
@@ -30,9 +25,8 @@ class Rehearsal(OfflineClusterStub):
 
     def __init__(self, providers=("vast",), gpus=1, **settings):
         self.now = 1e9
-        self.job_statuses = {"training": [JobStatus.SUCCEEDED], "gauntlet": [JobStatus.SUCCEEDED]}
-        self.job_node = None  # by default a rented machine
-        self.plays_gauntlets = True
+        self.job_results = {}  # by step; None: it hangs
+        self.faulty_job_hosts = set()
         self.faulty_gpu_hosts = set()
         self.shutdown = dict.fromkeys(providers, "destroy")
         self.restarts = False
@@ -75,16 +69,9 @@ class Rehearsal(OfflineClusterStub):
 
     def view(self):
         nodes = dict.fromkeys(self._running_machines(), RentedNodeActivity(is_heard=True, games=int(self.now)))
-        node = self.job_node or next(iter(nodes), None)
-        fields = {"node": node, "queued_at": self.now, "ended_at": self.now, "reason": CRASH}
-        jobs = tuple(
-            Job.model_construct(id=f"{kind}-1", task=TASKS[kind], status=status, **fields)
-            for kind, statuses in self.job_statuses.items()
-            for status in statuses
-        )
-        return ClusterView(nodes, "selfplay", recent_jobs=jobs if node else (), plays_gauntlets=self.plays_gauntlets)
+        return ClusterView(nodes, "selfplay")
 
-    async def create_join_token(self, for_s):
+    async def create_join_token(self, for_s, *, begins_rental=False):
         return f"guest.{next(self._numbers):08x}", "token"
 
     async def _run_check(self, node, step):
@@ -93,6 +80,9 @@ class Rehearsal(OfflineClusterStub):
         account, machine = self._running_machines()[node]
         if step is ProofStep.GPU:
             return failed(step, "incorrect results") if machine.host.host in self.faulty_gpu_hosts else passed(step, "")
+        if step is not ProofStep.SHUTDOWN:
+            is_faulty = machine.host.host in self.faulty_job_hosts
+            return failed(step, "full disk") if is_faulty else self.job_results.get(step, passed(step, ""))
         match self.shutdown[account.name]:
             case "destroy":
                 account.market.destroy(machine.machine_id)
@@ -179,24 +169,26 @@ def test_gpus_that_differ_from_the_cpu_end_the_rental():
     cluster.assert_failure("did not pass the GPU check")
 
 
-@pytest.mark.parametrize("kind", TASKS)
-@pytest.mark.parametrize(
-    ("status", "text"), [(JobStatus.FAILED, ": OSError: it crashed"), (JobStatus.RUNNING, "60 minutes")]
-)
-def test_a_job_that_fails_or_hangs_ends_the_rental_at_all_providers(kind, status, text):
+@pytest.mark.parametrize("step", [ProofStep.TRAINING, ProofStep.GAUNTLET])
+@pytest.mark.parametrize("text", ["OSError: it crashed", "60 minutes"])
+def test_a_job_that_fails_or_hangs_ends_the_rental_at_all_providers(step, text):
     cluster = Rehearsal(("vast", "runpod"))
-    cluster.job_statuses[kind] = [status]
+    cluster.job_results[step] = failed(step, text) if "crashed" in text else None
     cluster.assert_failure(text)
-    assert f"did not finish a {kind}" in cluster.ledger.end.reason
+    assert f"did not finish a {step}" in cluster.ledger.end.reason
     assert not cluster.accounts["runpod"].market.every
 
 
-def test_one_failing_game_does_not_fail_the_proof_while_another_is_training():
+def test_a_job_that_fails_on_one_host_is_run_on_another():
     cluster = Rehearsal()
-    cluster.job_statuses["training"] = [JobStatus.FAILED, JobStatus.RUNNING]
-    cluster.run(10)
-    assert cluster.renter.waits == "waiting for the first 2 machines to finish a training run"
-    cluster.job_statuses["training"] = [JobStatus.FAILED, JobStatus.SUCCEEDED]
+    cluster.faulty_job_hosts = {"h0"}
+    cluster.market.hosts["h1"].start = StartBehavior.HANGS
+    cluster.assert_growth()
+    assert "vast/h0" in cluster.ledger.bad_hosts
+
+
+def test_the_proof_waits_for_no_job_of_the_cluster():
+    cluster = Rehearsal(trial_minutes=3)
     cluster.assert_growth()
 
 
@@ -231,10 +223,8 @@ def test_ending_all_does_not_wait_for_a_machine_to_shut_itself_down():
 
 def test_steps_that_do_not_apply_are_skipped():
     cluster = Rehearsal(gpus=0)
-    cluster.job_node = "owner"
-    cluster.plays_gauntlets = False
     cluster.assert_growth()
-    assert cluster.outcomes == dict.fromkeys(ProofStep, "skipped") | {"join": "passed", "shutdown": "passed"}
+    assert cluster.outcomes == dict.fromkeys(ProofStep, "passed") | {"gpu": "skipped"}
 
 
 def test_a_single_machine_is_replaced_after_its_shutdown():
@@ -272,7 +262,7 @@ def test_a_fleet_that_was_working_without_a_proof_is_left_alone():
 
 def test_a_sleep_of_the_owner_does_not_use_up_the_time_of_a_step():
     cluster = Rehearsal()
-    cluster.job_statuses["training"] = [JobStatus.RUNNING]
+    cluster.job_results["training"] = None
     cluster.run(10)
     cluster.now += 2 * HOUR
     cluster.run(5)

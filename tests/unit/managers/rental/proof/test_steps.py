@@ -6,37 +6,12 @@ from managers.rental.cluster_view import ClusterView
 from managers.rental.ledger import RentalEnd, RentalEndCause
 from managers.rental.proof.steps import advance_proofs
 from ringrift_core.config.rental_section import RentalSettings
-from tests.support.builders.cluster_state import training
-from tests.unit.managers.deciders.snapshots import make_job
 from tests.unit.managers.rental.ledger_records import NOW, build_ledger, build_proof, build_rental
 
 
-def poll(proof, *rentals, jobs=(), work="selfplay", **fields):
+def poll(proof, *rentals, work="selfplay", **fields):
     ledger = build_ledger(*rentals, proofs={"vast": proof}, **fields)
-    return advance_proofs(ledger, ClusterView(work=work, recent_jobs=tuple(jobs)), RentalSettings(), NOW).proofs["vast"]
-
-
-def build_job(status, node="owner", **fields):
-    return make_job(training(), node, ago_s=10, status=status, **{"ended_at": NOW - 10} | fields)
-
-
-@pytest.mark.parametrize(
-    ("jobs", "outcomes"),
-    [
-        ([build_job("succeeded", "guest.aa")], ["passed"]),
-        ([build_job("succeeded")], ["skipped"]),
-        ([build_job("succeeded", attempts=1)], []),
-        ([build_job("succeeded", queued_at=NOW - 200)], []),
-        ([build_job("running")], []),
-        ([build_job("failed")], ["failed"]),
-        ([build_job("failed", ended_at=NOW - 200)], []),
-        ([build_job("failed"), build_job("running", "guest.aa")], []),
-        ([build_job("failed"), build_job("running", "guest.aa", attempts=1)], ["failed"]),
-    ],
-)
-def test_only_jobs_since_the_first_machine_joined_decide_a_step(jobs, outcomes):
-    proof = poll(build_proof(2, first_joined_at=NOW - 100), build_rental(), jobs=jobs)
-    assert [result.outcome for result in proof.results[2:]] == outcomes
+    return advance_proofs(ledger, ClusterView(work=work), RentalSettings(), NOW).proofs["vast"]
 
 
 @pytest.mark.parametrize(
@@ -71,9 +46,9 @@ def test_no_step_finishes_before_its_machines_have_joined(passed_steps, rentals)
 
 @pytest.mark.parametrize(
     ("passed_steps", "work", "machine", "waited_s"),
-    [(2, "selfplay", None, 35), (2, "", None, 5), (4, "", "rr-0123abcd-aa", 35), (5, "selfplay", None, 5)],
+    [(2, "selfplay", None, 35), (2, "", None, 35), (4, "", "rr-0123abcd-aa", 35), (5, "selfplay", None, 5)],
 )
-def test_the_time_of_a_step_runs_only_while_it_can_advance(passed_steps, work, machine, waited_s):
+def test_the_time_of_a_step_runs_only_while_it_is_pending(passed_steps, work, machine, waited_s):
     proof = build_proof(
         passed_steps, first_joined_at=NOW - 100, polled_at=NOW - 30, waited_s=5, shutdown_machine=machine
     )
