@@ -4,7 +4,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from managers.rental.traffic_costs import TrafficReading
-from managers.state.records.jobs import Job
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,8 +49,6 @@ class ClusterView:
     useful_machines: int | None = None  # rented machines that the cluster can use; None: any number
     limit_reason: str = ""  # why it cannot use more
     count_delay_s: float = 0.0  # how far the game counts may lag behind in a large cluster
-    recent_jobs: tuple[Job, ...] = ()  # training runs and gauntlets that are active or have just ended, for the proof
-    plays_gauntlets: bool = True
     net_sizes: Mapping[str, str] = field(default_factory=dict)  # the size of each game's current net
     progress: Mapping[str, GameProgress] | None = None  # by active game; None if `rental.follow_gains` is off
     settings_revision: int = 0

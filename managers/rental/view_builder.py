@@ -12,7 +12,6 @@ from managers.deciders.decision import failure_streak
 from managers.deciders.learning.measured_gains import find_gains, find_stall_time
 from managers.deciders.scheduling.job_resources import uses_gpu
 from managers.rental.cluster_view import ClusterView, GameProgress, RentedNodeActivity
-from managers.rental.proof.records import JOB_STEPS
 from managers.rental.traffic_costs import TrafficReading
 from managers.rental.useful_machines import count_node_games, find_demand_limit, game_counting_delay_s
 from managers.state.cluster_state import ClusterState
@@ -21,8 +20,6 @@ from managers.state.records.learners import Learner, NetStatus
 from managers.state.records.members import Member
 from ringrift_core.config.schema import Settings
 from ringrift_core.players.ladder import EXPERT_ELOS
-
-RECENT_S = 600.0  # how long a finished job stays in the view; it covers a change of the renting node
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,8 +62,6 @@ def build_cluster_view(
         nodes=nodes,
         work="selfplay" if limit is None or limit.machines else "",
         join_problem=join_problem,
-        recent_jobs=tuple(job for job in state.jobs.recent_jobs(state.now - RECENT_S) if job.kind in JOB_STEPS),
-        plays_gauntlets=not settings.promotion.skip_gauntlet,
         net_sizes=_list_net_sizes(state),
         useful_machines=None if limit is None else limit.machines,
         limit_reason="" if limit is None else limit.reason,

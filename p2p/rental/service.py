@@ -111,7 +111,7 @@ class RentalService:
         self.renter: Renter | None = None  # set while this node has the role
         self.package: SourcePackage | None = None  # the source that rented machines download from this node
         self._has_tried_ptx = False
-        self.machine_checks = MachineCheckRunner(copy_environment())
+        self.machine_checks = MachineCheckRunner(copy_environment(), runs_jobs=node.settings.node.runs_jobs)
         self._duty = node.duties.register(
             RENTAL, STEP_S, is_pending=lambda: bool(keys and self.ledger.rentals) and self.other_renting_node is None
         )

@@ -13,6 +13,7 @@ from aiohttp import web
 from pydantic import ValidationError
 
 from managers.rental.proof.records import (
+    JOB_STEPS,
     MachineCheckRequest,
     MachineCheckResponse,
     ProofStep,
@@ -59,7 +60,8 @@ async def request_machine_check(calls: SignedRequestSender, node: str, step: Pro
 class MachineCheckRunner:
     """Carries out each requested step once, on a machine that a renter has ordered."""
 
-    def __init__(self, environment: Mapping[str, str]) -> None:
+    def __init__(self, environment: Mapping[str, str], *, runs_jobs: bool = True) -> None:
+        self._runs_jobs = runs_jobs
         self._environment = environment
         self._requested = set[ProofStep]()
         self._results = dict[ProofStep, StepResult]()
@@ -82,6 +84,8 @@ class MachineCheckRunner:
         if not self.is_rented_machine:
             raise RequestError("this node does not run on a machine that the cluster has rented", 409)
         step = ProofStep(body.step)
+        if step in JOB_STEPS and not self._runs_jobs:
+            raise RequestError("this node is set to run no jobs", 409)
         self._requested.add(step)
         self._wake.set()
         return json_response(MachineCheckResponse(result=self._results.get(step)))

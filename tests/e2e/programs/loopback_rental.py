@@ -29,6 +29,7 @@ def skip_step(step):
 if __name__ == "__main__":
     with (
         patch("ringrift_core.config.loading.load_settings", load_loopback_settings),
+        patch("p2p.rental.proof.check_calls.JOB_STEPS", ()),
         patch("p2p.rental.proof.check_calls.run_check_process", AsyncMock(side_effect=skip_step)),
     ):
         main()

@@ -15,7 +15,6 @@ from tests.support.builders.settings import build_settings
 from tests.unit.managers.deciders.snapshots import (
     RENTAL_1,
     make_ended_job,
-    make_gauntlet,
     make_job,
     make_learner,
     make_member,
@@ -123,16 +122,6 @@ def test_a_gpu_is_expected_to_compute_only_with_a_job(start, computes):
 def view_snapshot(*records, observed=None, **fields):
     configured = build_settings(safety={"max_consecutive_failures": 1})
     return build_cluster_view(make_state(*records, **fields), configured, observed or RenterObservations())
-
-
-def test_the_proof_sees_runs_and_gauntlets_that_are_active_or_have_just_ended():
-    jobs = [
-        make_ended_job(make_run(), ago_s=3600),
-        make_ended_job(make_run(), ago_s=60),
-        make_job(make_gauntlet()),
-        make_job(make_play()),
-    ]
-    assert {job.id for job in view_snapshot(*jobs).recent_jobs} == {"j1", "j2"}
 
 
 @pytest.mark.parametrize(
