@@ -9,13 +9,13 @@ import argparse
 import time
 from pathlib import Path
 
-from managers.deciders.learning.recipe import TRAINED
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.selfplay import selfplay_settings
 from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.players.factory import load_evaluator
 from ringrift_core.players.names import EXPERT
 from ringrift_core.selfplay.game_loop import Selfplay
+from ringrift_core.training.stages import TRAINED
 
 GAMES = (
     "square8_2p:24", "hex8_2p:24", "square19_2p:6", "hexagonal_2p:4",

@@ -21,7 +21,6 @@ import numpy as np
 import torch
 
 from benchmarks.audited_players import PRECISIONS, CheatingPlayer, evaluator_in, perturbed
-from managers.deciders.learning.recipe import TRAINED
 from ringrift_core.audit import repeated_searches
 from ringrift_core.audit.cheat_detection import AuditCounts, CheatingTest
 from ringrift_core.audit.match_moves import recompute_decisions
@@ -41,6 +40,7 @@ from ringrift_core.selfplay.game_loop import Selfplay
 from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.shard_io import read_shard, write_shard
 from ringrift_core.selfplay.shard_manifest import ShardHeader, ShardPlayer
+from ringrift_core.training.stages import TRAINED
 
 # Standard deviations of the factors by which weights are changed.
 CHANGE = 0.05

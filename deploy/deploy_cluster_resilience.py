@@ -1,13 +1,12 @@
 #!/usr/bin/env python3
-"""Installs or upgrades RingRift on all machines of a cluster over SSH: one first, then groups, the leader last.
+"""Installs or upgrades RingRift on all machines of a cluster over SSH.
 
 Run it in a checkout of the version that the machines should get:
 
     .venv/bin/python deploy/deploy_cluster_resilience.py             # the machines in config/distributed_hosts.yaml
-    .venv/bin/python deploy/deploy_cluster_resilience.py --back      # to the version that they had before
 
-The nodes keep running while this version is installed beside theirs. If a node does not become healthy, all restarted
-nodes are rolled back. After an interruption, run the same command again to continue.
+The nodes keep running while this version is installed beside theirs. Then any rental is ended, and all nodes are
+stopped and started again. After an interruption, run the same command again to continue.
 """
 
 import argparse
@@ -15,8 +14,8 @@ import asyncio
 import sys
 from pathlib import Path
 
+from p2p.rollout.cluster_upgrade import roll_out
 from p2p.rollout.release import ReleaseArchive, SshRolloutTarget
-from p2p.rollout.rolling_upgrade import roll_back_all, roll_out
 from ringrift_core.config.address_parsing import NODE_PORT
 from ringrift_core.config.environment import ConfigError, copy_environment, read_secret
 from ringrift_core.config.readers.hosts_file import read_hosts
@@ -30,9 +29,8 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--hosts", type=Path, default=CHECKOUT / "config" / "distributed_hosts.yaml", metavar="FILE")
     parser.add_argument("--only", action="append", default=[], metavar="NAME", help="only this machine (repeatable)")
-    parser.add_argument("--group", type=int, default=4, metavar="N", help="restarted at once after the first (4)")
+    parser.add_argument("--group", type=int, default=4, metavar="N", help="new nodes started at once (4)")
     parser.add_argument("--programs", metavar="DIR", help="where the machines have this version already")
-    parser.add_argument("--back", action="store_true", help="return to the version before")
     options = parser.parse_args()
     if options.group < 1:
         parser.error("a group has at least one machine")
@@ -52,10 +50,7 @@ def main() -> int:
     secrets = {name: value for name in TOKENS if (value := read_secret(name, copy_environment())) is not None}
     release = ReleaseArchive.from_checkout(CHECKOUT, options.programs)
     machines = [SshRolloutTarget(host, release, secrets) for host in hosts.values()]
-    if options.back:
-        rollout = roll_back_all(machines, print)
-    else:
-        rollout = roll_out(machines, lambda name: f"{hosts[name].peer_address}:{NODE_PORT}", options.group, print)
+    rollout = roll_out(machines, lambda name: f"{hosts[name].peer_address}:{NODE_PORT}", options.group, print)
     return 0 if asyncio.run(rollout) else 1
 
 

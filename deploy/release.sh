@@ -1,5 +1,5 @@
 #!/bin/sh
-# Installs the RingRift in this folder beside the one that runs on this machine, and switches to it and back.
+# Installs the RingRift in this folder beside the one that runs on this machine, and switches to it.
 # deploy_cluster_resilience.py copies it here and runs it as root, with RINGRIFT_PROGRAMS, the folder of the programs.
 set -eu
 
@@ -21,14 +21,18 @@ is_node() {
     grep -q '^[[:blank:]]*RINGRIFT_NODE_ID=.' "$settings" 2> /dev/null
 }
 
+runs_this_release() {
+    [ "$(cat "$releases/running" 2> /dev/null)" = "$here" ]
+}
+
 # ask ROUTE: the answer of the node on this machine; fails when there is none, or when it says that the node is not well
 ask() {
     "$programs/bin/python" -P -W ignore::DeprecationWarning -c '
 import sys
 from pathlib import Path
-from p2p.net.node_client import fetch
+from p2p.transport.client.unix_socket import fetch_blocking
 try:
-    print(fetch(Path(sys.argv[1]), "GET", sys.argv[2]).decode())
+    print(fetch_blocking(Path(sys.argv[1]), "GET", sys.argv[2]).decode())
 except Exception as error:
     sys.exit(str(error))' "$data" "$1" 2>&1
 }
@@ -44,36 +48,28 @@ case ${1:-} in
                 "$programs/bin/python" -P -m ringrift_core.kernel_cache > /dev/null
         fi
         is_node || echo "no node yet" ;;
-    leader)
-        said=$(ask /cluster/voters) || exit 0
-        echo "$said" | "$programs/bin/python" -c 'import json, sys; print(json.load(sys.stdin)["leader_id"] or "")' ;;
+    end-rental)
+        if ! runs_this_release && [ -f "$data/data/rental.json" ] && systemctl is-active --quiet "$service"; then
+            running_bin=$(sed -n 's|^ExecStart=\([^ ]*\)/[^ /]*.*|\1|p' "$unit")
+            runuser -u ringrift -- "$running_bin/ringrift-p2p" rent --end-all --data-dir "$data" ||
+                echo "warning: could not end the rental; the new release destroys any machines that are left"
+        fi ;;
+    stop)
+        runs_this_release || [ ! -f "$unit" ] || systemctl stop "$service" ;;
     start)
-        if ! grep -qs "^ExecStart=$programs/" "$unit"; then
-            mkdir -p "$releases"
-            rm -f "$releases/previous"
-            [ ! -f "$unit" ] || cp "$unit" "$releases/previous"
-        fi
         "$here/install-services.sh" "$service" --programs "$programs" > /dev/null
         is_node || describe_node "$settings" "$2" "$3"
         systemctl enable --quiet "$service"
-        systemctl restart "$service"
+        systemctl start "$service"
+        echo "$here" > "$releases/running" ;;
+    wait)
         until=$(($(date +%s) + well_s))
         until said=$(ask /health); do
             [ "$(date +%s)" -lt "$until" ] || fail "its node is not healthy after $well_s seconds: $said"
             sleep 2
         done
-        for each in "$releases"/*/; do # this one and the one before stay
-            [ "$here" = "${each}source/deploy" ] || grep -qs "^ExecStart=$each" "$releases/previous" || rm -rf "$each"
+        for each in "$releases"/*/; do # the programs of other releases
+            [ "$here" = "${each}source/deploy" ] || rm -rf "$each"
         done ;;
-    back)
-        if [ -f "$releases/previous" ]; then
-            previous_bin=$(sed -n 's|^ExecStart=\([^ ]*\)/[^ /]*.*|\1|p' "$releases/previous")
-            "$programs/bin/python" -P -m p2p.rollout.rollback_check "$data" "$previous_bin/python" || [ $? != 3 ] || exit 1
-            cp "$releases/previous" "$unit"
-            systemctl daemon-reload
-            systemctl restart "$service"
-        elif [ -f "$unit" ]; then
-            "$here/install-services.sh" --remove "$service"
-        fi ;;
-    *) fail "write install, leader, start NODE_ID COORDINATOR, or back" ;;
+    *) fail "write install, end-rental, stop, start NODE_ID COORDINATOR, or wait" ;;
 esac

@@ -57,7 +57,7 @@ def is_ledger_complete(state: ClusterState, ledger: Ledger | None) -> bool:
     if lease := state.roles.get(RENTER):
         # The ledger must not be much older than the last renewal of the renter's lease.
         required_times.append(lease.until - LEASE_S - LEDGER_LAG_S)
-        # Before schema 3 there is no `last_rental_at`, so also check when rented guests were invited or joined.
+        # `last_rental_at` may be unknown, so also check when rented guests were invited or joined.
         arrivals = {node: member.joined_at for node, member in state.members.items()}
         arrivals |= {node: invitation.created_at for node, invitation in state.invitations.items()}
         ledger_nodes = {rental.node_name for rental in ledger.rentals.values()} if ledger else set()

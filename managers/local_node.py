@@ -211,10 +211,6 @@ class LocalNode:
         own_reason = self.machine.unfit_message
         return unfit | {self.name: own_reason} if own_reason else unfit
 
-    def node_schemas(self) -> Mapping[str, int]:
-        """The newest schema that each other member supports; the leader knows it of all that send heartbeats."""
-        return self.membership.schemas.by_member(self.state)
-
     @property
     def report(self) -> NodeReport:
         """This node's machine, jobs and installed champions now."""

@@ -24,7 +24,6 @@ from managers.deciders.audit.valid_ratings import with_valid_ratings
 from managers.deciders.decider_set import DeciderSet
 from managers.deciders.decision import Decision, wait_condition
 from managers.deciders.learning.promotion_controller import PromotionController
-from managers.deciders.learning.retired_contests import cancel_rival_jobs
 from managers.deciders.learning.rollback_manager import RollbackManager
 from managers.deciders.learning.starting_net import lost_net_conditions, replace_lost_nets
 from managers.deciders.scheduling.gauntlet_parts import PendingChunks, parse_pending_chunks
@@ -79,11 +78,10 @@ EVALUATION = frozenset({"FEEDBACK_LOOP", "SHADOW_TOURNAMENT", "AUTO_PROMOTION", 
 EXPERIMENTS = frozenset({"EXPERIMENTS"})
 EVERYTHING = EVALUATION | EXPERIMENTS | {
     "QUEUE_POPULATOR", "TRAINING_COORDINATOR", "FIRST_NETS", "DATA_COUNTER", "OWN_SELFPLAY", "DISTILLATION",
-    "RIVAL_TRAINING",
 }  # fmt: skip
 QUEUED_BY = {  # jobs of a kind are dispatched only if this service is part of the node's duty
     "selfplay": "QUEUE_POPULATOR", "training": "TRAINING_COORDINATOR", "canary": "SHADOW_TOURNAMENT",
-    "rival": "RIVAL_TRAINING", "trial": "EXPERIMENTS", "rating": "RATINGS",
+    "trial": "EXPERIMENTS", "rating": "RATINGS",
 }  # fmt: skip
 
 logger = logging.getLogger(__name__)
@@ -246,7 +244,6 @@ class Pipeline:
                 state, now, has_gpu=self.has_usable_gpu, silent=node.silent_nodes
             ),
             "RUN_HELPER": lambda state, now: decide_helper_jobs(node.settings, state, now, node.silent_nodes),
-            "RIVAL_TRAINING": lambda state, _now: cancel_rival_jobs(state),
             "FEEDBACK_LOOP": self._bind_decider(lambda deciders: deciders.feedback.decide),
             "SHADOW_TOURNAMENT": self._bind_decider(lambda deciders: deciders.shadow.decide),
             "RATINGS": self._decide_ratings,
@@ -345,7 +342,6 @@ class Pipeline:
             is_refuted,
             self.files.guest_withdrawal_times,
             lambda: reliability.quarantined,
-            self.node.node_schemas,
         )
 
     def _bind_decider(self, select: Callable[[DeciderSet], Decide]) -> Decide:

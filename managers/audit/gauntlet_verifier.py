@@ -35,7 +35,6 @@ from managers.state.ports import JobProcess, Launcher, LaunchRequest, StateSourc
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.learners import Learner, NetRecord
 from managers.state.records.tasks import CanaryOutcome, GauntletOutcome, GauntletTask
-from managers.state.schema import NO_NET_SCHEMA
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, read_gauntlet
 from ringrift_core.evaluation.gate.sprt import SprtOutcome
@@ -125,9 +124,6 @@ class GauntletVerifier:
         assert isinstance(job.outcome, GauntletOutcome), "it has a verdict"
         if not any(guest_played_blocks(self._source.state, job)):
             return ""
-        if self._source.state.schema_version < NO_NET_SCHEMA and _has_failed_an_ablation(job):
-            return self._faults.setdefault(job.outcome.result, "")  # it has no file that could be verified
-
         stem = job.outcome.result
         if stem not in self._faults:
             # Only the newest gauntlet of each game and verdict waits for a check.
@@ -297,14 +293,6 @@ def guest_played_blocks(state: ClusterState, gauntlet: Job) -> Iterator[BlockRan
         yield from ((matchup, 0, BLOCKS_MAX) for matchup in range(len(roles)))
     else:
         yield from map(_part_blocks, _guest_parts(state, gauntlet))
-
-
-def _has_failed_an_ablation(job: Job) -> bool:
-    """Infer whether a first gauntlet failed an ablation: it did not pass, although all recorded matchups did."""
-    assert isinstance(job.task, GauntletTask), "it is a gauntlet"
-    assert isinstance(job.outcome, GauntletOutcome), "it has a verdict"
-    has_passed_baselines = all(matchup.outcome == "passed" for matchup in job.outcome.rows)
-    return job.task.champion is None and job.outcome.verdict != "passed" and has_passed_baselines
 
 
 def _match_stems(job: Job, folder: NodeFolder) -> list[str]:

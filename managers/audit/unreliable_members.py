@@ -21,7 +21,6 @@ class UnreliableMemberTracker:
 
     def __init__(self, settings: LiveSettings, clock: Callable[[], float] = monotonic) -> None:
         self.quarantine = Quarantine()
-        self.not_rented = frozenset[str]()  # guests that the state presumes to be rented, but the ledger lacks
         self._unstarted = UnstartedJobReaper(settings)
         self._clock = clock
         self._lost: Mapping[str, str] = {}
@@ -30,8 +29,7 @@ class UnreliableMemberTracker:
     @property
     def quarantined(self) -> Mapping[str, str]:
         """Members that may neither train nor evaluate for now, and why."""
-        barred = dict.fromkeys(self.not_rented, "it is not among the machines that the cluster rents")
-        return barred | {node: entry.reason for node, entry in self.quarantine.active_entries(self._clock()).items()}
+        return {node: entry.reason for node, entry in self.quarantine.active_entries(self._clock()).items()}
 
     @property
     def quarantine_conditions(self) -> Iterator[Condition]:

@@ -1,10 +1,10 @@
 """When each member was last heard from, by gossip or heartbeat; leases and voter selection depend on it. Pure.
 
-Contact is normally observed through gossip. For members that do not gossip, such as nodes of version 0.1.0, the leader
+Contact is normally observed through gossip. For members that have gossip switched off, the leader
 relies on their heartbeats, and other nodes on the leader's summary. Times are arguments, in monotonic seconds.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from hashlib import blake2b
 from typing import Protocol
@@ -75,11 +75,11 @@ class ContactTracker:
         """Record that a member was in contact at this time."""
         self._heard_at[node, session] = max(at, self._heard_at.get((node, session), at))
 
-    def update(self, state: ClusterState, gossip: GossipView, at: float, ignored: Collection[str] = ()) -> None:
+    def update(self, state: ClusterState, gossip: GossipView, at: float) -> None:
         """Record what gossip knows; call it once a second.
 
         A new member counts as heard. Time in which this node was stalled, or may itself have been cut off, does not
-        count as silence of the others. The `ignored` members cannot work, so their gossip does not count as contact.
+        count as silence of the others.
         """
         passed_s = 0.0 if self._polled_at is None else at - self._polled_at
         self._polled_at = at
@@ -91,7 +91,7 @@ class ContactTracker:
         sessions = ((member.node, member.session) for member in state.members.values())
         self._heard_at = {key: min(at, self._heard_at.get(key, at) + excused_s) for key in sessions}
         for node, observation in gossip.member_observations().items():
-            if observation.is_alive and node not in ignored and (node, observation.session) in self._heard_at:
+            if observation.is_alive and (node, observation.session) in self._heard_at:
                 self._heard_at[node, observation.session] = at
 
     def stall_adjusted_now(self, at: float) -> float:

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Annotated
 
-from pydantic import ConfigDict, Field
+from pydantic import Field
 
 from managers.state.printable_line import Line
 from managers.state.records.base import Count, Name, StateRecord, Time
@@ -14,8 +14,6 @@ SENDERS_MAX = 4  # a receipt names this many senders, those that sent the most
 
 class PendingNetDownload(StateRecord):
     """A champion's net that a node has not installed yet."""
-
-    model_config = ConfigDict(extra="ignore")  # later versions may add fields
 
     share: Annotated[float, Field(ge=0, le=1)] = 0.0  # share of the file that has arrived
     problem: Line = ""  # why it is not arriving
@@ -28,9 +26,7 @@ class PendingNetDownload(StateRecord):
 class NetDownloadReceipt(StateRecord):
     """A node's report of how it has downloaded a net."""
 
-    model_config = ConfigDict(extra="ignore")
-
-    strategy: Annotated[str, Field(pattern="^[a-z_]{1,20}$")]  # later versions may have others
+    strategy: Annotated[str, Field(pattern="^[a-z_]{1,20}$")]
     at: Time  # when the download was verified, by that node's clock
     # The uncompressed bytes from each sender in the last attempt.
     bytes_from: Annotated[dict[Name, Count], Field(max_length=SENDERS_MAX)]

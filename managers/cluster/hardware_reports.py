@@ -27,7 +27,6 @@ CONDITION_TYPES = {  # type and reason of a condition, by its kind in a heartbea
 }
 CONDITION_KINDS = {identity: kind for kind, identity in CONDITION_TYPES.items()}
 PROTOCOL = 2  # version of the protocol between nodes
-PROTOCOL_OLDEST = 2  # the oldest protocol version that is still understood
 
 
 class NodeVersions(StateRecord):
@@ -79,9 +78,9 @@ class NodeGpus(StateRecord):
 
 
 class MachineCondition(StateRecord):
-    """A condition of a machine as heartbeats of all releases encode it."""
+    """A condition of a machine as a heartbeat encodes it."""
 
-    kind: Annotated[str, Field(max_length=40)]  # a key of CONDITION_TYPES, or one that only newer nodes know
+    kind: Annotated[str, Field(max_length=40)]  # a key of CONDITION_TYPES
     text: Line
     value: float | None = None  # degrees Celsius, a share of the time, or free bytes
     for_s: Annotated[float, Field(ge=0, le=FOR_S_MAX)] = 0.0  # how long it has lasted

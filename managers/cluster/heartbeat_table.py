@@ -15,7 +15,6 @@ from pydantic import Field
 from managers.cluster.game_rates import NodeThroughput
 from managers.cluster.hardware_reports import (
     OWN_VERSIONS,
-    PROTOCOL_OLDEST,
     MachineReport,
     NodeGpus,
     NodeResources,
@@ -27,7 +26,6 @@ from managers.jobs.progress_summary import JobProgress
 from managers.runtime.condition import Condition, ConditionType, Reason
 from managers.runtime.unschedulable_reasons import (
     DUPLICATE_KEY,
-    PROTOCOL_TOO_OLD,
     RULES_DIFFER,
     unschedulable_condition,
 )
@@ -42,8 +40,6 @@ FORGET_S = 60.0
 JOBS_MAX = 256  # a node reports at most this many jobs
 # The fields of a report that a node leaves out if its leader refuses them.
 OPTIONAL_FIELDS = frozenset({"gpus", "machine", "accused"})
-# Fields that releases up to 0.3 refuse: a node sends them once its leader has announced that it reads them
-EXTENDED_FIELDS = ("conditions", "unfit_reason")
 FORWARDED_MAX = 5  # a heartbeat forwards at most this many conditions
 ACCUSED_MAX = 64
 CHAMPIONS_MAX = 64
@@ -68,7 +64,6 @@ class NodeReport(StateRecord):
     versions: NodeVersions
     resources: NodeResources | None = None  # None: not polled yet
     jobs: Annotated[tuple[ReportedRunningJob, ...], Field(max_length=JOBS_MAX)] = ()
-    manifest: Annotated[str, Field(max_length=128)] = ""  # only older nodes send it, and nothing reads it
     # The digest of each installed champion, by game.
     champions: Annotated[dict[Game, Digest], Field(max_length=CHAMPIONS_MAX)] = Field(default_factory=dict)
     round_trip_s: Seconds | None = None  # the round trip of its previous heartbeat
@@ -215,19 +210,14 @@ class HeartbeatTable:
         if heartbeat is not None and heartbeat.report.session == member.session:
             versions = heartbeat.report.versions
             resources = heartbeat.report.resources
-            protocol = versions.protocol
             rules = versions.rules
             reason = heartbeat.report.unfit_reason
             message = "" if resources is None else resources.unfit
         else:
-            protocol = member.protocol or PROTOCOL_OLDEST
             rules = member.rules
             reason = ""
             message = ""
 
-        if protocol < PROTOCOL_OLDEST:
-            detail = f"{protocol}, but the oldest supported version is {PROTOCOL_OLDEST}"
-            return unschedulable_condition(PROTOCOL_TOO_OLD, detail, "update it")
         if rules and rules != OWN_VERSIONS.rules:
             detail = f"({rules[:12]}, but this node's rules are {OWN_VERSIONS.rules[:12]})"
             return unschedulable_condition(RULES_DIFFER, detail, "update it")

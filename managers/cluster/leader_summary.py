@@ -29,7 +29,7 @@ class LeaderSummary(StateRecord):
     silent_s: Annotated[dict[Name, SilenceSeconds], Field(max_length=NODES_MAX)] = Field(default_factory=dict)
     unfit: Annotated[dict[Name, _Message], Field(max_length=NODES_MAX)] = Field(default_factory=dict)
     jobs: Annotated[dict[Name, JobProgress], Field(max_length=JOBS_MAX)] = Field(default_factory=dict)
-    # The reason codes for `unfit`. The field is left out if empty, because releases up to 0.3 refuse it.
+    # The reason codes for `unfit`.
     unfit_reasons: Annotated[dict[Name, Reason], Field(max_length=NODES_MAX)] = Field(
         default_factory=dict, exclude_if=lambda reasons: not reasons
     )

@@ -9,7 +9,6 @@ from dataclasses import dataclass
 from itertools import takewhile
 
 from managers.cluster.learning_duties import DUTY_OF_JOB, EVALUATION, SELFPLAY, TRAINING
-from managers.cluster.stalled_jobs import is_progress_in_games
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController, newest_candidate
 from managers.deciders.learning.promotion_controller import passed_nets
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
@@ -220,7 +219,7 @@ class LearningWatchdog:
                 entry.progress[job.id] = report.progress
                 entry.progressed_at = snapshot.now
                 entry.duty.record_progress()
-            elif not report.progress or is_progress_in_games(job, report):  # active, but with no figure to report yet
+            elif not report.progress or job.kind != "training":  # active, but with no figure to report yet
                 entry.progressed_at = entry.progressed_at or snapshot.now
                 entry.is_blocked |= snapshot.now - entry.progressed_at < GAMES_DEADLINE_S
 

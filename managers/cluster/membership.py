@@ -12,7 +12,6 @@ from managers.audit.unreliable_members import UnreliableMemberTracker
 from managers.cluster.contacts import ContactTracker, GossipView, champions_digest
 from managers.cluster.heartbeat_table import HeartbeatTable, NodeReport, NodesSnapshot
 from managers.cluster.leader_summary import LeaderSummary, build_summary
-from managers.cluster.peer_schemas import TOO_OLD, PeerSchemaTracker
 from managers.cluster.stalled_jobs import StalledJobReaper
 from managers.deciders.decision import Decision
 from managers.deciders.scheduling.gauntlet_parts import PendingChunks
@@ -28,7 +27,7 @@ NO_HEARTBEAT = "it has not sent a heartbeat yet"
 VOTER_SILENCE_MAX_S = 20.0  # a node that has been silent for longer is not made a voter
 FRESH_S = 1.0  # all nodes that request the leader's summary in this time get the same one
 # The kinds of jobs whose progress is needed to predict when they end.
-FORECAST_KINDS = frozenset({"training", "gauntlet", "canary", "rating", "helper", "rival", "trial"})
+FORECAST_KINDS = frozenset({"training", "gauntlet", "canary", "rating", "helper", "trial"})
 
 
 class Membership:
@@ -46,7 +45,6 @@ class Membership:
         self._settings = settings
         self.gossip = gossip
         self.sightings = HeartbeatTable()  # the latest heartbeat of every other node, received while this one leads
-        self.schemas = PeerSchemaTracker()
         self.problems: Mapping[str, str] = {}  # the faults that this node has detected, each with its remedy, by node
         self.reliability = UnreliableMemberTracker(settings)
         self._stalled = StalledJobReaper(settings)
@@ -65,7 +63,7 @@ class Membership:
         """Record what gossip knows; call it once a second."""
         self.sightings.keep(state.members)
         self._contacts.record_contact(self._own.node, self._own.session, at)
-        self._contacts.update(state, self.gossip, at, ignored=self.schemas.outdated_nodes(state, at))
+        self._contacts.update(state, self.gossip, at)
 
     def record_heartbeat(self, node: str, report: NodeReport, at: float) -> None:
         """Record a heartbeat that a member has sent to this node as the leader."""
@@ -235,9 +233,8 @@ class Membership:
 
     def _unfit_as_leader(self, state: ClusterState, at: float) -> dict[str, str]:
         adjusted_now = self._contacts.clock_excluding_outages(at)
-        outdated = {node: TOO_OLD for node in self.schemas.outdated_nodes(state, at) if node in state.members}
         unreliable = {**self.reliability.unfit_nodes(adjusted_now), **self._stalled.penalized_nodes(adjusted_now)}
-        return {**unreliable, **self.sightings.unfit(state), **outdated}
+        return {**unreliable, **self.sightings.unfit(state)}
 
     def _unfit_reasons(self, state: ClusterState) -> dict[str, str]:
         conditions = self.sightings.unschedulable_nodes(state)

@@ -17,14 +17,12 @@ from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import RequeueJob
 from managers.state.records.jobs import Job, JobStatus
-from managers.state.records.tasks import is_size_contest
 from ringrift_core.backoff import backoff_s
 
 HANG_PERIODS = 4  # a job is stalled after this many times `jobs.hang_seconds` without activity or a training step
 STALL_MIN_S = 1200.0  # the shortest deadline, because other nodes may have a longer `jobs.hang_seconds`
 # Jobs that play games get this many times longer. Games run in lockstep, so on a slow machine none ends for hours.
 GAMES_FACTOR = 18
-LAST_STEPS_SHARE = 0.95  # a run's steps count as done from this share on; its very last step may not be reported
 PAUSE_FACTOR = 4  # a job may pause this many times longer than the longest pause that it has recovered from
 
 
@@ -104,7 +102,7 @@ class StalledJobReaper:
             attempt.pause_max_s = max(attempt.pause_max_s, paused_s)
             return ""
 
-        factor = GAMES_FACTOR if is_progress_in_games(job, progress) else 1
+        factor = 1 if job.kind == "training" else GAMES_FACTOR
         limit_s = backoff_s(self._stall_limit_s * factor, self._stalls[job.id])
         if paused_s <= max(limit_s, PAUSE_FACTOR * attempt.pause_max_s) or not is_guest:
             return ""
@@ -118,14 +116,3 @@ class StalledJobReaper:
             for node, penalty in self._penalties.items()
             if penalty.until > at
         }
-
-
-def is_progress_in_games(job: Job, progress: JobProgress | None) -> bool:
-    """Whether a job's progress is currently counted in games, and not in training steps.
-
-    On a node of 0.4.0, a training run in which two net sizes compete plays matches before and after its steps.
-    """
-    if job.kind not in {"training", "rival"}:
-        return True
-    share = 0.0 if progress is None or progress.gauge is None else progress.gauge.share or 0.0
-    return is_size_contest(job.task) and not 0 < share < LAST_STEPS_SHARE

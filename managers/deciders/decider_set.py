@@ -9,7 +9,6 @@ from managers.deciders.learning.shadow_tournament import ShadowTournament
 from managers.deciders.scheduling.gauntlet_splitter import GauntletSplitter
 from managers.deciders.scheduling.job_dispatcher import Dispatcher
 from managers.deciders.scheduling.queue_populator import QueuePopulator
-from managers.deciders.scheduling.release_requirements import GetNodeSchemas
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from managers.state.records.learners import Learner, NetRecord
@@ -25,7 +24,6 @@ class DeciderSet:
         is_refuted: Callable[[Learner, NetRecord], bool],
         withdrawn_since: Callable[[], Mapping[str, float]],
         quarantined: Callable[[], Mapping[str, str]],
-        node_schemas: GetNodeSchemas = dict,
     ) -> None:
         self.scheduler = SelfplayScheduler(settings)
         self.populator = QueuePopulator(settings, self.scheduler)
@@ -33,6 +31,6 @@ class DeciderSet:
         self.feedback = FeedbackLoopController(settings, is_refuted)
         self.shadow = ShadowTournament(settings, withdrawn_since)
         self.ratings = RatingScheduler(settings)
-        self.dispatcher = Dispatcher(settings, self.scheduler, quarantined, node_schemas)
-        self.splitter = GauntletSplitter(settings, self.scheduler, node_schemas)
+        self.dispatcher = Dispatcher(settings, self.scheduler, quarantined)
+        self.splitter = GauntletSplitter(settings, self.scheduler)
         self.rollbacks = RollbackManager(settings, withdrawn_since)

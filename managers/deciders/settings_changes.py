@@ -1,29 +1,11 @@
 """Decides which cluster-wide settings a restart, an undo or a request about a game changes. Pure."""
 
-from collections.abc import Mapping
-
 from managers.state.cluster_state import ClusterState
 from managers.state.records.settings import ClusterSettings, GameAction, SettingsChangeSource, SettingsRevision
-from managers.state.schema import BUNDLED_START_SCHEMA
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.setting_scopes import MACHINE_OVERRIDES
-from ringrift_core.config.settings_patch import SettingsPatch, Value, Values, cluster_values, find_differences
-
-# The schema that a cluster needs before all its nodes know a setting, or a value of an older setting.
-SCHEMA_BY_KEY = {"evaluation.rating_games": 3, "training.trigger_threshold_samples": 3}
-SCHEMA_BY_VALUE: Mapping[tuple[str, Value], int] = {("selfplay.bootstrap", "expert"): BUNDLED_START_SCHEMA}
-
-
-def find_values_newer_than_schema(values: Values, schema: int) -> Values:
-    """Return the values that a node of an earlier release could not use in a cluster with this schema."""
-    if schema < ClusterSettings.SINCE:  # each node has only its own values
-        return {}
-    return {
-        key: value
-        for key, value in values.items()
-        if schema < max(SCHEMA_BY_KEY.get(key, 0), SCHEMA_BY_VALUE.get((key, value), 0))
-    }
+from ringrift_core.config.settings_patch import SettingsPatch, Values, cluster_values, find_differences
 
 
 def settings_patch_for_restart(state: ClusterState, node: str, previous: Values, current: Values) -> SettingsPatch:

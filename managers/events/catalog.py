@@ -335,7 +335,7 @@ class LoopResumed(Event):
 
 
 class UpgradeFinalized(Event):
-    """The cluster has switched to a newer state schema; earlier releases can no longer take part."""
+    """The cluster's state was migrated to the format of this release."""
 
     type = DataEventType.UPGRADE_FINALIZED
     schema_version: Count

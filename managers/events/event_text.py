@@ -222,7 +222,7 @@ _TEXTS: Mapping[DataEventType, Callable[[Any], str]] = MappingProxyType(
         DataEventType.LOOP_HALTED: lambda event: f"{event.by or 'Someone'} halted all jobs: {event.reason}.",
         DataEventType.LOOP_RESUMED: lambda _: "All jobs were resumed.",
         DataEventType.UPGRADE_FINALIZED: lambda event: (
-            f"The upgrade was finalized: the state schema is now {event.schema_version}."
+            f"The cluster was upgraded: its state schema is now {event.schema_version}."
         ),
         DataEventType.DAEMON_STARTED: lambda event: f"{event.daemon}{_format_node_suffix(event)} has started.",
         DataEventType.DAEMON_STOPPED: lambda event: f"{event.daemon}{_format_node_suffix(event)} has stopped.",

@@ -39,8 +39,6 @@ def derive_events(before: ClusterState, after: ClusterState, result: CommandResu
 def _command_payloads(before: ClusterState, after: ClusterState, result: CommandResult) -> TypedPayloads:
     for transition in result.transitions:
         yield from _transition_payloads(transition, before, after)
-    # Nodes of 0.4.0 know no transition for the end of an experiment. Its event comes last, so that all others have the
-    # same ids on those nodes.
     if after.experiments is not before.experiments:
         yield from _experiment_events(before, after)
 
@@ -75,7 +73,7 @@ def _transition_payloads(transition: StateTransition, before: ClusterState, afte
         yield DataEventType.LOOP_HALTED, {"reason": after.halt.reason or NO_REASON, "by": after.halt.by}
     elif transition.what is TransitionKind.RESUMED:
         yield DataEventType.LOOP_RESUMED, {}
-    elif transition.what is TransitionKind.UPGRADE_FINALIZED and before.seq:  # founding a cluster is not an upgrade
+    elif transition.what is TransitionKind.UPGRADE_FINALIZED:
         yield DataEventType.UPGRADE_FINALIZED, {"schema_version": after.schema_version}
 
 
@@ -148,9 +146,6 @@ def _job_succeeded_events(job: Job, before: ClusterState, _after: ClusterState) 
             yield DataEventType.TRAINING_COMPLETED, {**_training_payload(job), **payload}
         case tasks.GauntletOutcome() as gauntlet:
             yield from _gauntlet_events(job, gauntlet)
-            yield from _elo_events(job, before, gauntlet)
-        case tasks.CanaryOutcome() as canary:
-            yield from _elo_events(job, before, canary)
         case RatingOutcome() as rating:
             yield from _rating_events(job, before, rating)
 
@@ -158,8 +153,7 @@ def _job_succeeded_events(job: Job, before: ClusterState, _after: ClusterState) 
 def _rating_events(job: Job, before: ClusterState, rating: RatingOutcome) -> TypedPayloads:
     """Yield ELO_UPDATED and CHAMPION_RATED for a finished rating job.
 
-    Older clients skip an event that has an unknown field. So ELO_UPDATED keeps its fields, and only CHAMPION_RATED has
-    the result against the bundled net and the Elo bound.
+    Only CHAMPION_RATED has the result against the bundled net and the Elo bound.
     """
     assert isinstance(job.task, RatingTask)
     sha256 = job.task.model
@@ -228,20 +222,6 @@ def _gauntlet_events(job: Job, outcome: tasks.GauntletOutcome) -> TypedPayloads:
         yield DataEventType.MODEL_PROMOTION_FAILED, {**common_fields, "reason": reason, "thresholds": thresholds}
 
 
-def _elo_events(job: Job, before: ClusterState, outcome: tasks.GauntletOutcome | tasks.CanaryOutcome) -> TypedPayloads:
-    """Yield an ELO_UPDATED event for each known net whose rating on the old scale has changed."""
-    assert isinstance(job.task, tasks.GauntletTask | tasks.CanaryTask)
-    learner = before.learner(job.game)
-    # These ratings do not apply once the game uses the ladder, or if they come from an older version of the search.
-    if learner.ladder_ratings or job.task.search < learner.rated_search:
-        return
-    is_comparable = learner.is_elo_comparable(job.task.search)
-    previous_elos = {(rating.sha256, rating.sims): rating.elo for rating in learner.ratings} if is_comparable else {}
-    for rating in outcome.ratings:
-        previous_elo = previous_elos.get((rating.sha256, rating.sims))
-        if rating.sha256 in learner.nets and rating.elo != previous_elo:
-            payload: Payload = {"model_id": rating.sha256, "new_elo": rating.elo, "previous_elo": previous_elo}
-            yield DataEventType.ELO_UPDATED, {"config_key": job.game, **payload}
 
 
 def _attempt_failed_events(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:

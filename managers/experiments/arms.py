@@ -35,10 +35,11 @@ from ringrift_core.errors import InvalidArgumentError, PreconditionError, RulesE
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.architecture_presets import NetArch
 from ringrift_core.nn.formats.file_types import read_net_size
-from ringrift_core.players.difficulty_levels import LEVEL_PREFIX, find_level
+from ringrift_core.players.difficulty_levels import find_level
 from ringrift_core.players.names import (
     BUILT_IN_PLAYERS,
     EXPERT,
+    LEVEL_PREFIX,
     NET_SIMS,
     expert_net_path,
     normalize_player_name,
@@ -50,9 +51,9 @@ from ringrift_core.text_normalization import normalize_keyword
 # Overrides that lift the loop's limits on the reuse and the age of samples. A trial's nets are never trained further,
 # and may have to learn from the old games of a stopped cluster.
 UNLIMITED = {"training.passes": 1000.0, "training.max_age_hours": 0.0}
-RUN_SETTINGS = (*Hyperparameters.model_fields, "size", "net_version", "steps", "batch_size", "ema_decay")
+RUN_SETTINGS = (*Hyperparameters.model_fields, "size", "steps", "batch_size", "ema_decay")
 TESTABLE = tuple(f"training.{name}" for name in RUN_SETTINGS if f"training.{name}" not in UNLIMITED)
-RELEASED_DIGITS_MIN = 6  # shortest digest prefix; experiments of 0.4.0 accept fewer digits than the resolver
+PREFIX_DIGITS_MIN = 6  # shortest digest prefix that names a net
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +76,7 @@ def find_net(learner: Learner, typed: str) -> NetRecord:
     except UnknownNetError:
         digits = normalize_keyword(typed)
         matches = [net for net in learner.nets.values() if net.sha256.startswith(digits)]
-        if len(digits) < RELEASED_DIGITS_MIN or len(matches) != 1:
+        if len(digits) < PREFIX_DIGITS_MIN or len(matches) != 1:
             raise
         return matches[0]
 

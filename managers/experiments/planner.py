@@ -9,15 +9,14 @@ from managers.experiments.arms import PlannedArm, plan_match_arms, plan_training
 from managers.experiments.schemas import GAMES_MAX, SEEDS_MIN, ExperimentRequest
 from managers.report.learning.durations import RUN_OVERHEAD_S, scale_cost_to_board_size
 from managers.state.cluster_state import ClusterState
-from managers.state.known_experts import EXPERT_SCHEMAS, list_known_experts
 from managers.state.records.experiments import ExperimentPlan
 from managers.state.records.tasks import TRIALS_MAX, TrainingTask, TrialDesign, TrialPlayer
 from managers.state.reducers.apply_command import derive_seed
-from managers.state.schema import require_schema
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net_cost import inference_multiplications
+from ringrift_core.players.ladder import list_rated_experts
 from ringrift_core.players.names import EXPERT, parse_player
 
 # The time to start a process, or a run in it.
@@ -90,7 +89,7 @@ def plan_experiment(
     game = str(key)
     learner = state.learner(game)
     arms = plan_training_arms(request, state, settings, game) if request.variants else plan_match_arms(request, learner)
-    players = tuple(_pin_expert(arm.player, game, state.schema_version) for arm in arms)
+    players = tuple(_pin_expert(arm.player, game) for arm in arms)
 
     # Estimate the cost, and fit the number of trials and games to the budget.
     on_gpu = cluster_trial_slots(state, settings, unfit, needs_gpu=True) > 0
@@ -144,12 +143,10 @@ def _measure_training_speed(state: ClusterState, game: str, *, on_gpu: bool) -> 
     return None
 
 
-def _pin_expert(player: TrialPlayer, game: str, schema: int) -> TrialPlayer:
-    """Give `expert` its versioned name where all nodes know it, so that an upgrade does not change the player."""
-    if player.built_in in EXPERT_SCHEMAS:
-        require_schema(schema, EXPERT_SCHEMAS[player.built_in], f"an experiment with {player.built_in}")
-    if player.built_in == EXPERT and (known_experts := list_known_experts(game, schema)):
-        return player.model_copy(update={"built_in": known_experts[-1]})
+def _pin_expert(player: TrialPlayer, game: str) -> TrialPlayer:
+    """Give `expert` its versioned name, so that an upgrade does not change the player."""
+    if player.built_in == EXPERT and (experts := list_rated_experts(game)):
+        return player.model_copy(update={"built_in": experts[-1]})
     return player
 
 

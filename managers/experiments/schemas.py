@@ -100,7 +100,7 @@ class ExperimentReport(StateRecord):
     used_s: float
     share: float
     used_share: float
-    base: str = ""  # the label of the base; nodes of 0.4.0 send none
+    base: str = ""  # the label of the base
 
 
 class ArmCurve(StateRecord):

@@ -14,7 +14,7 @@ KINDS: tuple[FileKind, ...] = ("net", "shard", "match", "gauntlet")
 
 
 class BasePeerMessage(BaseModel):
-    """A message from another node; fields that a later version adds are ignored."""
+    """A message from another node; unknown fields are ignored."""
 
     model_config = ConfigDict(frozen=True, extra="ignore", allow_inf_nan=False)
 

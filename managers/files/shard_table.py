@@ -127,9 +127,6 @@ class ShardTable:
         else:
             # This is the first count since the start, so only the index knows what was announced.
             self.mark_replicated(self._index.names_in(folder))
-            # Delete the list of announced shards that earlier releases use. After a downgrade they would trust an
-            # outdated list, but they rebuild a missing one.
-            self._folder.announced.unlink(missing_ok=True)
 
         own_stems = {ref.stem for ref in refs if ref.own and ref.game == game}
         if is_alone:

@@ -205,5 +205,5 @@ class DistillationService:
 def _is_larger_net(game: str, arch: str, size: str) -> bool:
     try:
         return inference_multiplications(game, arch) > inference_multiplications(game, size)
-    except RulesError:  # a size of a later release
+    except RulesError:  # an unknown size
         return False

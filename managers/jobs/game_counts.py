@@ -26,7 +26,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.selfplay.shard_files import list_abandoned_files
 
-# Interval between the reports of a guest whose games others count. Only voters of earlier releases accept them.
+# Interval between the reports of a guest whose games others count.
 GUEST_PAUSE_S = 60.0
 # Every node applies every report, so the nodes of a larger cluster report less often.
 COUNTS_PER_S = 0.5  # target rate of all nodes together, until each node waits PAUSE_S on average

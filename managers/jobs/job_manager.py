@@ -358,8 +358,6 @@ class JobManager:
 
         Raises LaunchError if the job cannot get them.
         """
-        if running.job.kind == "rival":  # a leader of 0.4.0 continues without it, and tries again in an hour
-            raise LaunchError("this node no longer trains rival nets: upgrade the leader")
         if is_child_task(running.job.task) and self.host.settings.training.machines == 1:
             raise LaunchError("training.machines is 1 on this node")
         running.fetching = asyncio.ensure_future(self._acquire_files_and_gpus(running, inputs))
@@ -534,7 +532,7 @@ class JobManager:
             return
         if job_exit.cause is ExitCause.DONE and done is not None:
             try:
-                payload = await build_complete_command(job, done, proposer.schema_version)
+                payload = await build_complete_command(job, done)
             except (InvariantError, StorageError) as error:
                 await self._propose_failure(proposer, job, str(error))
                 return

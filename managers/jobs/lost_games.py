@@ -23,10 +23,10 @@ class GamesLostError(LaunchError):
 
 
 def min_samples_to_start(state: ClusterState, job: Job) -> int:
-    """Return the fewest samples with which a job may start, or 0 if the state could not record lost games for it."""
+    """Return the fewest samples with which a job may start, or 0 if it is not an active training run."""
     task = job.task
     learner = state.learner(job.game)
-    if state.schema_version < 2 or not isinstance(task, TrainingTask) or job.id not in state.jobs.active:
+    if not isinstance(task, TrainingTask) or job.id not in state.jobs.active:
         return 0
     new_samples = min(task.rows_made, learner.total_data.rows) - learner.trained_rows - learner.lost_rows
     share = FIRST_RUN_SHARE if task.parent is None else LATER_RUN_SHARE

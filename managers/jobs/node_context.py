@@ -2,9 +2,8 @@
 
 import asyncio
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
-from managers.jobs.gauntlet_compatibility import GauntletCompatibility
 from managers.jobs.gpu.memory_ledger import GAMES_BYTES_MIN
 from managers.jobs.memory_budget import job_memory_budget
 from managers.jobs.net_updater import initial_net_symlink, repoint_symlink
@@ -21,7 +20,6 @@ from managers.state.ports import (
 )
 from managers.state.records.jobs import Job
 from managers.state.records.tasks import TrainingTask
-from managers.state.schema import SCHEMA_NEWEST
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import StorageError
 from ringrift_core.jobs.spec import GameRecordingSpec, GauntletSpec, SelfplaySpec
@@ -43,7 +41,6 @@ class JobNodeContext:
     live_settings: LiveSettings
     folder: NodeFolder
     is_guest: bool = False
-    gauntlets: GauntletCompatibility = field(default_factory=GauntletCompatibility)
 
     @property
     def settings(self) -> Settings:
@@ -73,9 +70,6 @@ class JobNodeContext:
         spec = build_job_spec(job, folder, cores=threads, seed=settings.seed, precision=settings.training.precision)
 
         # Add the options that depend on this node and on the kind of job.
-        if isinstance(spec, GauntletSpec):
-            state = self.live_settings.state
-            spec = await self.gauntlets.adapt_spec(job, spec, SCHEMA_NEWEST if state is None else state.schema_version)
         if isinstance(spec, SelfplaySpec | GauntletSpec):
             bytes_max = recorded_bytes_max(settings)
             if bytes_max:

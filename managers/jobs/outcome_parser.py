@@ -8,48 +8,33 @@ from pathlib import Path
 from pydantic import BaseModel, ValidationError
 
 from managers.state.commands import Complete
-from managers.state.field_bounds import BOUNDS
 from managers.state.records import tasks
 from managers.state.records.jobs import Job
 from managers.state.records.ladder_ratings import RatingOutcome, RatingTask
 from managers.state.records.run_history import LOSSES, RUN_SAMPLES_MAX, LossCurve, LossSample
-from managers.state.schema import SCHEMA_NEWEST
 from ringrift_core.errors import InvariantError, StorageError
 from ringrift_core.evaluation.gate.roles import ABLATIONS
 from ringrift_core.training.run_files.loss_curve import read_loss_curve
 
-RATINGS_MAX = int(BOUNDS["ratings"])  # an outcome keeps the ratings of this many of the strongest agents
 EXPERIMENT_CURVES_MAX = 9  # every node stores the state, so it has only this many loss curves of an experiment
 Report = Mapping[str, object]
 
 logger = logging.getLogger(__name__)
 
 
-async def build_complete_command(job: Job, done: Report, schema: int = SCHEMA_NEWEST) -> Complete:
+async def build_complete_command(job: Job, done: Report) -> Complete:
     """Build the command that completes a job, from its last report and the files in its folder.
 
     Raises InvariantError if the report is malformed.
     """
-    outcome = fit_to_schema(parse_outcome(job, done), schema)
-    if isinstance(job.task, tasks.TrialTask) and schema >= tasks.TrialLossPoint.SINCE:
+    outcome = parse_outcome(job, done)
+    if isinstance(job.task, tasks.TrialTask):
         curves = await asyncio.to_thread(_read_trial_curves, job.task, done)
         outcome = outcome.model_copy(update={"curves": curves})
     curve: LossCurve = ()
     if job.kind == "training" and "candidate" in done:
         curve = await asyncio.to_thread(_read_loss_curve, Path(str(done["candidate"])).parent)
     return Complete(job=job.id, fence=job.fence, outcome=outcome, curve=curve)
-
-
-def fit_to_schema(outcome: tasks.JobOutcome, schema: int) -> tasks.JobOutcome:
-    """Drop the parts of an outcome that a state schema cannot store.
-
-    A schema with the rating ladder gets no ratings on the old scale.
-    """
-    if schema >= RatingTask.SINCE and isinstance(outcome, tasks.GauntletOutcome | tasks.CanaryOutcome):
-        return outcome.model_copy(update={"ratings": ()})
-    if isinstance(outcome, tasks.GauntletOutcome):
-        return outcome.model_copy(update={"ablations": (), "champion_share": None})
-    return outcome
 
 
 def _read_trial_curves(task: tasks.TrialTask, done: Report) -> tuple[tasks.TrialCurve, ...]:
@@ -113,7 +98,7 @@ def _build_outcome(job: Job, done: dict[str, object]) -> tasks.JobOutcome:
             return tasks.TrialOutcome.model_validate({name: done[name] for name in ("counts", "diverged")})
         case tasks.CanaryTask():
             blocks = [_parse_record(entry, tasks.CanaryBlocks) for entry in _require_dicts(done["blocks"])]
-            return tasks.CanaryOutcome.model_validate({"blocks": blocks, "ratings": _parse_anchored_ratings(done)})
+            return tasks.CanaryOutcome.model_validate({"blocks": blocks})
 
 
 def _parse_gauntlet(done: dict[str, object]) -> tasks.GauntletOutcome:
@@ -129,13 +114,7 @@ def _parse_gauntlet(done: dict[str, object]) -> tasks.GauntletOutcome:
         shares.append(qualification["share"])
     if shares:
         fields["champion_share"] = shares[0]
-    return tasks.GauntletOutcome.model_validate({**fields, "rows": matchups, "ratings": _parse_anchored_ratings(done)})
-
-
-def _parse_anchored_ratings(done: dict[str, object]) -> list[tasks.AgentRating]:
-    """Return the ratings of agents that are linked to the anchor by both wins and losses. Others are only guesses."""
-    measured = (rating for rating in _require_dicts(done["ratings"]) if rating.get("link") == "measured")
-    return [_parse_record(rating, tasks.AgentRating) for rating in measured][:RATINGS_MAX]
+    return tasks.GauntletOutcome.model_validate({**fields, "rows": matchups})
 
 
 def _parse_record[Record: BaseModel](report: Report, record: type[Record]) -> Record:

@@ -43,7 +43,6 @@ class JobProgress(StateRecord):
 
     progress: Annotated[str, Field(max_length=TEXT_CHARS_MAX)] = ""
     silent_s: Annotated[float, Field(ge=0, le=SILENT_S_MAX)] | None = None  # time since the job's last activity
-    # Older nodes refuse this field; only those that request it get it (p2p/membership/liveness/heartbeat_sender.py)
     gauge: ProgressMetrics | None = Field(default=None, exclude_if=lambda metrics: metrics is None)
 
 
@@ -79,7 +78,7 @@ def format_progress(kind: str, report: Mapping[str, object]) -> str:
             net = report.get("model")
             now_with = f", now with {net[:16]}" if isinstance(net, str) else ""
             return "" if games is None else f"{games:.0f} games{now_with}{_format_gpu_wait(report)}"
-        case "training" | "rival":
+        case "training":
             return _format_training_progress(report)
         case "helper":
             step = get_number(report, "step")

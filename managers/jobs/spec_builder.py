@@ -17,7 +17,6 @@ from ringrift_core.errors import InvariantError, TrainingError
 from ringrift_core.jobs import spec
 from ringrift_core.jobs.ddp.trusted_interface import find_interface
 from ringrift_core.play.recorded_game import KINDS
-from ringrift_core.players.names import EXPERT, EXPERT_V2
 from ringrift_core.training.run_files.run_folder import CANDIDATE_FILE
 
 SPOT_SHARD_S = 1.0  # interval between a job's shards on an own machine that may disappear at any time
@@ -133,8 +132,7 @@ def ddp_group_options(
 def resolve_precision(task: tasks.TrainingTask, own: Precision) -> Precision:
     """Choose the precision in which this node trains, given its `own` setting.
 
-    A task has fp32 only if a person has requested it. bf16 may be just the default of a leader with an older version,
-    so this node ignores it and uses its own setting.
+    A task has fp32 only if a person has requested it. Otherwise the node knows best what its hardware supports.
     """
     return "fp32" if task.precision == "fp32" else own
 
@@ -162,12 +160,10 @@ def _build_selfplay_spec(task: tasks.SelfplayTask, folder: NodeFolder, seed: int
 
 
 def _build_training_spec(task: tasks.TrainingTask, folder: NodeFolder, name: str, cores: int) -> spec.TrainingSpec:
-    # Without its `rival_size`, a contest from a leader of 0.4.0 is an ordinary run of the smaller net.
     shared_fields = task.model_dump(exclude={"parent", "rival_size", "sized_for", "games_made", "gate", "net_version"})
-    shared_fields["max_age_hours"] = 0.0  # a leader up to 0.5.0 passes on the limit that it has already checked
+    shared_fields["max_age_hours"] = 0.0  # the leader has checked the age of the games
     return spec.TrainingSpec(
         **shared_fields,
-        net_version=task.net_version,
         recent_window=task.recent_window,
         data=(folder.shards(task.game), folder.fetched_shards(task.game)),
         out=folder.run(name),
@@ -176,13 +172,6 @@ def _build_training_spec(task: tasks.TrainingTask, folder: NodeFolder, name: str
         registry=folder.models,
         threads=cores,
     )
-
-
-def _resolve_trial_player(player: tasks.TrialPlayer, folder: NodeFolder) -> str:
-    if player.net:
-        return str(folder.net(player.net))
-    # An experiment has the plain name only if nodes of 0.4.0 may play some of its games, with their expert.
-    return EXPERT_V2 if player.built_in == EXPERT else player.built_in
 
 
 def _build_trial_spec(
@@ -194,7 +183,9 @@ def _build_trial_spec(
         training = _build_training_spec(run, folder, name, cores)
         runs.append(training.model_copy(update={**arm_fields, "registry": None, "rounds": None}))
     trained_nets = [str(run.out / CANDIDATE_FILE) for run in runs]
-    player_names = trained_nets or [_resolve_trial_player(player, folder) for player in task.players]
+    player_names = trained_nets or [
+        str(folder.net(player.net)) if player.net else player.built_in for player in task.players
+    ]
     return spec.ExperimentTrialSpec(
         **task.model_dump(include={"kind", "game", "seed", "number", "trials", "blocks"}),
         players=tuple(f"{net}{player.search}" for net, player in zip(player_names, task.players, strict=True)),

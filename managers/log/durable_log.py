@@ -57,12 +57,6 @@ class DurableLog:
         self._firsts: list[int] = []  # number of the first record of each log file
         self._bytes = 0  # bytes that were appended since the snapshot
         self._damaged = False
-        self._schema = log_format.VERSION
-
-    @property
-    def required_schema(self) -> int:
-        """The state schema that a program must support to open this log; it never decreases."""
-        return self._schema
 
     @property
     def last(self) -> int:
@@ -114,16 +108,6 @@ class DurableLog:
         self._bytes += len(frame)
         self._last += len(bodies)
         return self._last
-
-    def bump_required_schema(self, schema: int) -> None:
-        """Durably lock out programs that do not support a schema; call it before writing anything that needs it.
-
-        Every release reads the newest log file, and refuses one of an unknown version before it changes anything.
-        """
-        if schema > self._schema:
-            self._check_usable()
-            with self._as_storage_errors():
-                self._start_segment(schema)
 
     def wants_compaction(self, records: int, size_bytes: int) -> bool:
         """Whether a snapshot is due: enough records, bytes or log files since the last one, or a damaged newer one."""
@@ -194,7 +178,6 @@ class DurableLog:
         self._firsts = list(stored.firsts)
         self._bytes = sum(map(len, stored.records))
         self._damaged = bool(stored.damaged)
-        self._schema = stored.tail.content.version
         self._resync_last_segment(stored)
         return RecoveredLog(stored.number, stored.snapshot, stored.records, stored.damaged)
 
@@ -213,23 +196,21 @@ class DurableLog:
         segment.file.write(content.valid_bytes - len(stored.tail.last_frame), stored.tail.last_frame)
         self._sync(segment.file.sync)
         self._sync(self._files.sync_folder)
-        if content.frames:
+        if content.frames or content.version != log_format.VERSIONS[log_format.LOG_MAGIC]:
             self._start_segment()
 
-    def _start_segment(self, schema: int = log_format.VERSION) -> None:
+    def _start_segment(self) -> None:
         """Continue in a new log file, which replaces an empty one. Its name implies that all records are durable."""
         first = self._last + 1
-        schema = max(schema, self._schema)
         name = file_name(LOG, first)
         salt = self._new_salt()
         file = self._create_temp_file(name)
-        header = log_format.encode_header(log_format.LOG_MAGIC, salt, first, schema)
+        header = log_format.encode_header(log_format.LOG_MAGIC, salt, first)
         for _ in self._write_atomically(file, name, header):
             pass
         if self._segment is not None:
             self._close_file(self._segment.file)
         self._segment = LogSegment(name, file, salt)
-        self._schema = schema
         if first not in self._firsts:
             self._firsts.append(first)
 

@@ -19,7 +19,6 @@ from managers.log.base import ConsensusBase, Listener, StateMachineProtocol
 from managers.log.durable_log import DurableLog
 from managers.log.log_format import FRAME_BYTES_MAX, LENGTH, RECORD_BYTES_MAX
 from managers.state.ports import BusyError, Consensus
-from managers.state.schema_header import read_finalize_target
 from ringrift_core.errors import InvalidArgumentError, RulesError, StorageError
 
 SLOW_S = 30.0  # a write that takes longer is reported as `write_problem`
@@ -171,7 +170,7 @@ class LocalConsensus[S, R](ConsensusBase[S, R], Consensus[S, R]):
             if self._log is not None:
                 self._writing_since = asyncio.get_running_loop().time()
                 commands = [proposal.command for proposal in batch]
-                await self._run_in_writer(partial(_append_commands, self._log, commands))
+                await self._run_in_writer(partial(self._log.append, commands))
             self._write_error = ""
         except StorageError as error:
             self._write_error = str(error)
@@ -246,11 +245,6 @@ class LocalConsensus[S, R](ConsensusBase[S, R], Consensus[S, R]):
 
     async def _run_in_writer[T](self, call: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._writer, call)
-
-
-def _append_commands(log: DurableLog, commands: list[bytes]) -> None:
-    log.bump_required_schema(max(map(read_finalize_target, commands)))
-    log.append(commands)
 
 
 def _run_next_step(steps: Generator[None]) -> bool:

@@ -10,12 +10,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from hashlib import blake2b
 
-from managers.state.schema_header import SCHEMA_NEWEST
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, StorageError
 
-VERSION = 1  # format version of snapshots; a log file's version is the state schema that its reader must support
 LOG_MAGIC = b"RINGLOG\n"
 SNAPSHOT_MAGIC = b"RINGSNP\n"
+VERSIONS = {LOG_MAGIC: 5, SNAPSHOT_MAGIC: 1}  # that of log files follows the schema of the commands in them
 # Magic, version, salt, and the number of a log file's first record or a snapshot's last.
 HEADER = struct.Struct("<8sI16sQ")
 FRAME_MAGIC = b"\xf1RRF"
@@ -57,7 +56,7 @@ class DecodedLogFile:
     salt: bytes
     frames: tuple[LogFrame, ...]
     frame_after_damage: int | None  # offset of a valid frame header after a damaged spot, if any
-    version: int = VERSION
+    version: int
 
     @property
     def last_number(self) -> int:
@@ -70,9 +69,9 @@ class DecodedLogFile:
         return self.frames[-1].end if self.frames else HEADER_BYTES
 
 
-def encode_header(magic: bytes, salt: bytes, number: int, version: int = VERSION) -> bytes:
+def encode_header(magic: bytes, salt: bytes, number: int) -> bytes:
     """Encode the header of a log file or snapshot."""
-    fields = HEADER.pack(magic, version, salt, number)
+    fields = HEADER.pack(magic, VERSIONS[magic], salt, number)
     return fields + _checksum(b"", fields)
 
 
@@ -136,7 +135,7 @@ def _decode_header(content: bytes, magic: bytes, number: int, name: str) -> tupl
     if len(content) < HEADER_BYTES or not content.startswith(magic) or digest != _checksum(b"", fields):
         raise StorageError(f"{name}: damaged, or not a file of this log; {REPAIR_HINT}")
     _, version, salt, stored_number = HEADER.unpack(fields)
-    newest = SCHEMA_NEWEST if magic == LOG_MAGIC else VERSION
+    newest = VERSIONS[magic]
     if not 1 <= version <= newest:
         raise StorageError(
             f"{name} has format version {version}, but this program reads version {newest}: use the program "

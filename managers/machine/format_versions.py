@@ -1,6 +1,6 @@
 """Records and checks the format versions of those files in a data folder that have no version field.
 
-Earlier releases and users' programs reject a new field in these files (docs/formats/versions.md).
+Users' programs may reject a new field in these files (docs/formats/versions.md).
 """
 
 import logging
@@ -9,13 +9,15 @@ from collections.abc import Mapping
 from pydantic import BaseModel, ValidationError
 
 from managers.machine.node_folder import NodeFolder
+from managers.state.migrations.data_folder import migrate_data_folder
 from ringrift_core.config.version import VERSION
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, read_bounded, write_atomic
 
 BYTES_MAX = 1 << 16
+FOLDER = "data/formats.json"  # its version is that of the folder as a whole
 FILE_VERSIONS = {
-    "data/formats.json": 1,
+    FOLDER: 2,
     "data/gpus.json": 1,
     "data/guests.txt": 1,
     "data/jobs/*/spec.json": 1,
@@ -35,7 +37,7 @@ class FormatVersions(BaseModel):
 
 
 def check_and_record_versions(folder: NodeFolder) -> None:
-    """Check the versions in a locked folder, and record those that are missing.
+    """Check the versions in a locked folder, migrate the folder if that is due, and record today's versions.
 
     Raise StorageError if a newer release has changed a format, so that this one would misread or overwrite the file.
     """
@@ -47,11 +49,14 @@ def check_and_record_versions(folder: NodeFolder) -> None:
                 f"{FILE_VERSIONS[name]}: upgrade this node"
             )
 
-    versions = {**FILE_VERSIONS, **stored}
+    if stored.get(FOLDER, 1) < FILE_VERSIONS[FOLDER]:
+        migrate_data_folder(folder.root)
+
+    versions = {**stored, **FILE_VERSIONS}
     if versions != stored:
         try:
             write_atomic(folder.formats_file, FormatVersions(versions=versions).model_dump_json(indent=1).encode())
-        except StorageError as error:  # a missing entry means version 1, so a full disk need not stop the node
+        except StorageError as error:  # the next start tries again, so a full disk need not stop the node
             logger.warning("cannot record the format versions: %s", error)
 
 

@@ -128,11 +128,6 @@ class NodeFolder:
         return self.root / "data" / "runs"
 
     @property
-    def announced(self) -> Path:
-        """Where earlier releases list the shards that were made here and are stored on enough nodes."""
-        return self.root / "data" / "announced.txt"
-
-    @property
     def guest_games(self) -> Path:
         """The list of shards of guests that this node has read and counted."""
         return self.root / "data" / "guests.txt"

@@ -33,8 +33,7 @@ MIGRATIONS = (  # the statements that lead from each version to the next; a rele
            retry_at REAL) WITHOUT ROWID""",
     ),
 )
-# This table is created on demand, not by a migration. After a downgrade, an earlier release ignores an unknown table,
-# but would refuse a newer format version.
+# This table is created on demand.
 RECORDS_TABLE = """CREATE TABLE IF NOT EXISTS records (id INTEGER PRIMARY KEY, kind TEXT NOT NULL, name TEXT NOT NULL,
     value TEXT NOT NULL, UNIQUE (kind, name))"""
 NAME = "state of a node"
@@ -72,16 +71,16 @@ class ResourceSample:
     gpu_busy_percent: float | None = None  # average over the GPUs
 
     @classmethod
-    def of(cls, found: ResourceSnapshot, at: float) -> "ResourceSample":
+    def of(cls, snapshot: ResourceSnapshot, at: float) -> "ResourceSample":
         """Make a sample from the resources measured at a time."""
-        working = [gpu for gpu in found.gpus.devices if not gpu.trouble]
+        working = [gpu for gpu in snapshot.gpus.devices if not gpu.trouble]
         free_bytes = [gpu.memory_free_bytes for gpu in working if gpu.memory_free_bytes is not None]
         busy_percents = [gpu.busy_percent for gpu in working if gpu.busy_percent is not None]
         return cls(
             at=at,
-            disk_free_bytes=found.disk_free_bytes,
-            memory_free_bytes=found.memory_free_bytes,
-            cpu_percent=found.cpu_percent,
+            disk_free_bytes=snapshot.disk_free_bytes,
+            memory_free_bytes=snapshot.memory_free_bytes,
+            cpu_percent=snapshot.cpu_percent,
             gpus=len(working),
             gpu_memory_free_bytes=sum(free_bytes) if free_bytes else None,
             gpu_busy_percent=sum(busy_percents) / len(busy_percents) if busy_percents else None,

@@ -13,7 +13,7 @@ from pathlib import Path
 from managers.deciders.learning.rollback_manager import get_rollback_history, utc_datetime
 from managers.deciders.learning.traffic_budgets import should_install_champions
 from managers.machine.node_folder import NodeFolder
-from managers.promotion.net_versions import NetVersionResolver, record_numbering_scheme
+from managers.promotion.net_versions import NetVersionResolver
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.live_settings import LiveSettings
 from managers.serving.champion_ratings import recent_champion_ratings
@@ -62,10 +62,9 @@ class ModelInstaller:
         self.installed: Mapping[str, str] = {}  # digest of the canonical file as last seen, by configuration
 
     def repair_registry(self, now: float) -> tuple[Condition, ...]:
-        """Repair the registry after an interrupted write and record its numbering. Call it before jobs begin."""
+        """Repair the registry after an interrupted write. Call it before jobs begin."""
         try:
             repairs = self.registry.repair(utc_datetime(now)) if self._folder.models.exists() else ()
-            record_numbering_scheme(self._folder, self.registry, self._read_rollback_history())
             return tuple(champion_file_condition("Repaired", text, "registry") for text in repairs)
         except RingriftError as error:
             return (champion_file_condition("Failed", str(error), "registry"),)
@@ -246,7 +245,7 @@ class ModelInstaller:
         versions: dict[str, int] = {}
         for learner in learners:
             if any(_event_key(event) not in stored_events for event in get_rollback_history([learner])):
-                versions |= NetVersionResolver(learner, self.registry).listed
+                versions |= NetVersionResolver(learner, self.registry).generations
         return tuple(stored_events.get(_event_key(event), event) for event in get_rollback_history(learners, versions))
 
     def _read_rollback_history(self) -> tuple[RollbackEvent, ...]:

@@ -184,7 +184,7 @@ class ManualPromotion:
         return tickets
 
     def _with_public_number(self, ticket: PromotionTicket, position: int) -> PromotionTicket:
-        """Renumber a ticket by its position, as programs of 0.1 expect, unless that number could be reused.
+        """Renumber a ticket by its position, unless that number could be reused.
 
         An election could reuse it, and so could a restart if the position is not saved.
         """
@@ -254,7 +254,7 @@ class ManualPromotion:
     def _needs_net_revalidation(self, request: PromotionRequest, sha256: str) -> bool:
         """Whether a known net would become champion without ever having played.
 
-        Such a net is validated again, because release 0.3.0 may have registered it without a check.
+        Such a net is validated again, because its record does not prove that its file was ever checked.
         """
         learner = self._consensus.state.learner(str(request.config_key))
         skips_gauntlet = request.force or self._controller.settings.promotion.skip_gauntlet
@@ -352,7 +352,7 @@ class ManualPromotion:
         if any(job.started_at is not None for job in state.jobs.active_for_game(learner.game, "rating")):
             return True
         has_failed = failure_streak(state, learner.game, "rating").count > 0
-        return is_recent and not has_failed and RatingScheduler(self._controller.settings).needs_rating(state, learner)
+        return is_recent and not has_failed and RatingScheduler(self._controller.settings).needs_rating(learner)
 
 
 def _refused_ticket(ticket: PromotionTicket, sha256: str, reason: str) -> PromotionTicket:

@@ -21,9 +21,7 @@ from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import RollBack, SetBaseline
 from managers.state.ports import LeaderAwareConsensus
 from managers.state.proposer import Proposer
-from managers.state.records.ladder_ratings import RatingTask
 from managers.state.records.learners import Learner, UserEloBaseline
-from managers.state.schema import FINALIZE_COMMAND
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, StorageError
 from ringrift_core.evaluation.ratings.estimates import ELO_MAX
 from ringrift_core.game.config_key import ConfigKey
@@ -92,7 +90,7 @@ class ManualRollback:
             baseline = net.user_baseline
             return baseline.elo if learner.is_elo_comparable(baseline.search, baseline.scale) else None
 
-        # Baselines from before state schema 2 are only in the registry of the node that received them.
+        # A baseline that never reached the state is in the registry of the node that received it.
         key = ConfigKey.parse(model_id)
         registry = self._installer.registry
         production_net = registry.production(key)
@@ -130,9 +128,9 @@ class ManualRollback:
         return RollbackResult(
             model_id=model_id,
             success=response.accepted,
-            from_version=versions.listed.get(payload.expected),
+            from_version=versions.generations.get(payload.expected),
             from_sha256=payload.expected,
-            to_version=versions.listed.get(payload.to),
+            to_version=versions.generations.get(payload.to),
             to_sha256=payload.to,
             reason=reason,
             failure_reason=None if response.accepted else response.reason,
@@ -150,8 +148,7 @@ class ManualRollback:
         """Store metrics of the production net with its version, as a baseline.
 
         Raises PreconditionError without such a net. Its `elo` counts for `should_rollback` and the baseline metric of
-        every node; before the upgrade is finalized, only of this one. Automatic rollbacks ignore it. Raises
-        StorageError if the cluster's state cannot be written.
+        every node. Automatic rollbacks ignore it. Raises StorageError if the cluster's state cannot be written.
         """
         key = ConfigKey.parse(model_id)
         champion = self._learner(model_id).champion
@@ -166,16 +163,10 @@ class ManualRollback:
             partial(registry.set_metrics, key, production_net.version, {BASELINE: dict(metrics)}, now)
         )
 
-        # Share the baseline with the other nodes, if the state's schema allows it.
-        if self._consensus.state.schema_version < SetBaseline.SINCE:
-            logger.warning(
-                "the baseline of %s counts only on this node; set it again after `%s`", key, FINALIZE_COMMAND
-            )
-            return
+        # Share the baseline with the other nodes.
         learner = self._learner(model_id)
-        search = learner.rated_search if learner.ratings else self._consensus.state.common_search_version
-        scale = learner.elo_scale if self._consensus.state.schema_version >= RatingTask.SINCE else "old"
-        baseline = UserEloBaseline(elo=_read_elo(metrics), search=search, scale=scale)
+        search = learner.rated_search if learner.ratings else self._consensus.state.search_version
+        baseline = UserEloBaseline(elo=_read_elo(metrics), search=search, scale=learner.elo_scale)
         result = await self._propose_with_timeout(
             SetBaseline(game=str(key), sha256=production_net.sha256, baseline=baseline)
         )

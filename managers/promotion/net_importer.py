@@ -20,12 +20,10 @@ from managers.promotion.net_versions import NetVersionResolver
 from managers.runtime.child_processes import run_child
 from managers.state.cluster_state import ClusterState
 from managers.state.ports import NO_INPUTS, JobInputs
-from managers.state.schema import NotFinalizedError
 from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.architecture_presets import ARCHS
-from ringrift_core.nn.formats.file_types import needs_conversion, read_net_size, read_net_version
-from ringrift_core.players.names import EXPERT, EXPERT_V2, EXPERTS, expert_net_path, normalize_player_name
+from ringrift_core.nn.formats.file_types import needs_conversion
+from ringrift_core.players.names import EXPERT, EXPERTS, expert_net_path
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.checkpoint_import import ADAPT, RECHECK, AdmittedNet, register_verified_net
 from ringrift_core.registry.model_files import SIZE_MAX, file_sha256
@@ -37,7 +35,6 @@ HOLDERS_MAX = 100  # for how many of the latest nets the offering node is rememb
 CONVERSIONS_MAX = 100  # how many conversions are remembered
 READ_S = 180.0  # timeout for reading one net; importing torch takes most of it on a busy machine
 TEXT_CHARS_MAX = 500
-NEW_NETS_SCHEMA = 2  # releases with this state schema read nets of version 2, and of any size
 logger = logging.getLogger(__name__)
 
 
@@ -118,11 +115,6 @@ class NetImporter:
         """Register an uploaded file, of any game if `key` is None. Raises StorageError if it is not a usable net."""
         return await self._run_in_thread_locked(self._read_in_subprocess, path, key)
 
-    def require_readable_by_members(self, path: Path) -> None:
-        """Apply `require_readable_net` with this cluster's schema, if the net is on this node. Reads the disk."""
-        if self._get_state is not None and path.exists():
-            require_readable_net(path, self._get_state().schema_version)
-
     async def revalidate(self, sha256: str, key: ConfigKey) -> None:
         """Read a registered net again. Raises StorageError if it is unusable."""
         await self._run_in_thread_locked(self._read_in_subprocess, self._folder.net(sha256), key, RECHECK)
@@ -164,11 +156,11 @@ class NetImporter:
         registry = ModelRegistry(self._folder.models)
         nets = []
         for learner in state.learners.values() if key is None else [state.learner(str(key))]:
-            nets += list_known_nets(learner, NetVersionResolver(learner, registry).listed)
+            nets += list_known_nets(learner, NetVersionResolver(learner, registry).generations)
 
         bundled_name = None if key is None else bundled_net_name(nets, model_path)
         if bundled_name:
-            return choose_readable_expert(bundled_name, state.schema_version)
+            return bundled_name
         try:
             return model_path_for_digest(resolve_net(nets, model_path).sha256)
         except UnknownNetError:
@@ -185,7 +177,6 @@ class NetImporter:
 
     def _register_file(self, model_path: str, key: ConfigKey) -> AdmittedNet:
         path = resolve_model_path(self._folder, model_path, key)
-        self.require_readable_by_members(path)
         now = datetime.fromtimestamp(self._clock(), UTC)
         is_download = path.parent == self._folder.incoming_nets.resolve()
         if needs_conversion(path):
@@ -220,7 +211,6 @@ class NetImporter:
 
     def _read_in_subprocess(self, path: Path, key: ConfigKey | None, *flags: str) -> AdmittedNet:
         """Have a child process read a net whole and register it."""
-        self.require_readable_by_members(path)
         now = datetime.fromtimestamp(self._clock(), UTC)
         arguments = (str(self._folder.models), str(path), str(key or ""), now.isoformat(), *flags)
         try:
@@ -237,25 +227,6 @@ class NetImporter:
             return AdmittedNet.model_validate_json(child.stdout)
         except ValidationError:
             raise StorageError(f"{path}: cannot be read: the reader process returned an invalid result") from None
-
-
-def choose_readable_expert(name: str, schema: int) -> str:
-    """Replace `expert` by the last one of net version 1, if some members could not read it. Other names are kept."""
-    if normalize_player_name(name) != EXPERT or schema >= NEW_NETS_SCHEMA:
-        return name
-    logger.warning("using %s as %s, because the upgrade from 0.3.0 is not finalized", EXPERT_V2, EXPERT)
-    return EXPERT_V2
-
-
-def require_readable_net(path: Path, schema: int) -> None:
-    """Raise NotFinalizedError if a cluster on this schema could roll back to a release that cannot read a net."""
-    if schema >= NEW_NETS_SCHEMA:
-        return
-    if (version := read_net_version(path)) > 1:
-        alternative = "train a net of version 1, with `--set training.net_version=1`"
-        raise NotFinalizedError(f"a net of version {version}", NEW_NETS_SCHEMA, schema, alternative)
-    if (size := read_net_size(path)) not in {None, *ARCHS}:
-        raise NotFinalizedError(f"a net of size {size}", NEW_NETS_SCHEMA, schema, "use a named size, such as nano")
 
 
 def model_path_for_digest(sha256: str) -> str:

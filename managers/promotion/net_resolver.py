@@ -1,7 +1,7 @@
 """Finds the net that a user's text means, for every command and route, and validates the names that users give.
 
 The first match wins: a given name; a bundled net, a role or a version; the start of a digest (docs/guide/models.md).
-A new name must not hide the others, but one that an earlier release has accepted keeps its net.
+A new name must not hide the others, but a stored one always keeps its net.
 """
 
 import re
@@ -26,7 +26,7 @@ RESERVED_WORDS = ("champion", "current", "human", "person", NO_PARENT, *BUILT_IN
 RESERVED_NAME = re.compile(
     "|".join([DIGEST_PREFIX.pattern, r"v?\d+", rf"{EXPERT}(-v\d+)?", f"{LEVEL_PREFIX}.*", *RESERVED_WORDS])
 )
-# Reserved names that a user may still choose, as in 0.4.0. Wherever they have another meaning, that one comes first.
+# Reserved names that a user may still choose. Wherever they have another meaning, that one comes first.
 TOLERATED_NAME = re.compile(f"beginner|casual|human|person|{NO_PARENT}|{LEVEL_PREFIX}[^:]*")
 CHOICES_MAX = 5  # an error message lists at most this many nets
 

@@ -7,8 +7,7 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from managers.state.records import tasks
-from managers.state.records.base import Count, Digest, Elo, Game, SearchVersion, StateRecord, Stem, Text
-from managers.state.schema import field_added_in_schema
+from managers.state.records.base import Count, Digest, Elo, Game, SearchVersion, StateRecord, Stem, Text, optional_field
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloBound
 from ringrift_core.game.config_key import ConfigKey
 
@@ -64,10 +63,10 @@ class PromotionResult(StateRecord):
     gauntlet: Stem | None = None  # the stored result
     elo: Elo | None = None
     elo_margin: Annotated[float, Field(ge=0, le=1e6)] | None = None  # half the width of the 95 % interval
-    elo_bound: EloBound | None = field_added_in_schema(3, None)
-    vs_bundled: BundledNetResult | None = field_added_in_schema(3, None)  # None: any `elo` is of the old scale
+    elo_bound: EloBound | None = optional_field(None)
+    vs_bundled: BundledNetResult | None = optional_field(None)  # None: any `elo` is of the old scale
     # The further matchups of a candidate for the first champion.
-    ablations: tuple[tasks.AblationResult, ...] = field_added_in_schema(3, ())
+    ablations: tuple[tasks.AblationResult, ...] = optional_field(())
 
     @property
     def succeeded(self) -> bool:
@@ -83,7 +82,7 @@ class DryRunGauntletPlan(StateRecord):
     anchors: tuple[Digest, ...]
     candidate_number: Annotated[int, Field(ge=1)]
     form: tasks.GauntletOptions
-    search: SearchVersion = field_added_in_schema(2, 1)
+    search: SearchVersion = optional_field(1)
 
 
 class PromotionTicket(StateRecord):

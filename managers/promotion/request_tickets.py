@@ -23,10 +23,7 @@ NUMBER_MIN = 16**DIGITS
 
 
 def ticket_number(sha256: str) -> int:
-    """Return the number of a net's ticket: 1 and the first digits of its digest, read as a hexadecimal number.
-
-    It has 15 decimal digits, so earlier leaders, which count their requests, never mistake it for one of theirs.
-    """
+    """Return the number of a net's ticket: 1 and the first digits of its digest, read as a hexadecimal number."""
     return int(f"1{sha256[:DIGITS]}", 16)
 
 

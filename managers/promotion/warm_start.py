@@ -16,12 +16,11 @@ from managers.promotion.records import PromotionRequest
 from managers.runtime.every import every
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.service import Beat, Service
-from managers.state.known_experts import list_known_experts
 from managers.state.leadership_claim import Leadership
 from managers.state.ports import BusyError, StateSource
-from managers.state.records.adopted_nets import BundledNet
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.ladder import list_rated_experts
 
 POLL_S = 10.0
 
@@ -63,8 +62,6 @@ class WarmStarter:
         state = self._source.state
         if settings.selfplay.bootstrap == "none" or not self._leadership.is_leader or state.halt is not None:
             return
-        if settings.selfplay.bootstrap == "expert" and state.schema_version < BundledNet.SINCE:
-            self._warn_once(starting_net.explain_pending_upgrade(state))
 
         for game in settings.active_games:
             if starting_net.needs_bundled_net(self._source.state, game, settings):
@@ -78,7 +75,7 @@ class WarmStarter:
 
     async def _promote_bundled_net(self, game: str) -> None:
         learner = self._source.state.learner(game)
-        name = list_known_experts(game, self._source.state.schema_version)[-1]
+        name = list_rated_experts(game)[-1]
         try:
             net = await self._importer.register_bundled(ConfigKey.parse(game), name)
         except RingriftError as error:

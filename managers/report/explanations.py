@@ -10,7 +10,6 @@ from managers.deciders.scheduling.training_limits import diloco_machines_max
 from managers.report.status_records import GpuEfficiencyStatus
 from managers.report.text_format import count_with_noun
 from managers.state.cluster_state import ClusterState
-from managers.state.records.tasks import TrainingChildTask
 from ringrift_core.config.schema import Settings
 
 BOTTLENECKS = {  # what the time was lost to, and the remedy
@@ -94,8 +93,6 @@ def describe_learning_settings(state: ClusterState, settings: Settings, game: st
 
 def _describe_multi_node_training(state: ClusterState, settings: Settings, batch: int) -> str:
     """Say how many machines may share the next run. The text is empty if only one machine trains."""
-    if state.schema_version < TrainingChildTask.SINCE:
-        return ""
     machines_max = DdpGroupPlanner(state, settings).machines_max(batch)
     engine = "ddp"
     if machines_max == 1:

@@ -38,7 +38,6 @@ class DispatchContext:
     machines: Mapping[str, ReportedCapacity] = field(default_factory=dict)  # as of their latest heartbeats
     settings: Settings = field(default_factory=Settings)
     doubted: Mapping[str, str] = field(default_factory=dict)  # members that may neither train nor evaluate for now
-    node_schemas: Mapping[str, int] = field(default_factory=dict)  # the newest state schema that each node supports
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,8 +128,6 @@ def describe_cancel_effect(job: Job) -> str:
             return "the cluster may start another gauntlet for the newest candidate right away"
         case tasks.TrainingHelperTask():
             return "the training run continues with one machine fewer"
-        case tasks.RivalTrainingTask():
-            return "its progress is lost; the larger net will be trained again beside the next training run"
         case tasks.TrialTask(experiment=number):
             return f"the trial will start again; `ringrift experiment cancel {number}` ends its experiment"
         case _:
@@ -147,9 +144,7 @@ def _explain_queued(job: Job, context: DispatchContext) -> str:
     if retry_text := describe_retry(job, now):
         return retry_text
 
-    dispatcher = Dispatcher(
-        settings, SelfplayScheduler(settings), lambda: context.doubted, lambda: context.node_schemas
-    )
+    dispatcher = Dispatcher(settings, SelfplayScheduler(settings), lambda: context.doubted)
     reasons = dispatcher.unschedulable_reasons(job, state, now, context.unfit, context.machines)
     text = describe_unschedulable_job(reasons)
     requeue_reason = describe_job_end_reason(job)

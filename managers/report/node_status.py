@@ -112,7 +112,6 @@ class StatusInputs:
     addresses: tuple[str, ...] = ()
     versions: NodeVersions = OWN_VERSIONS
     notes: tuple[str, ...] = ()
-    can_finalize: bool = False
     missing: tuple[MissingShards, ...] = ()
     withdrawn: frozenset[str] = frozenset()  # guests whose games are not used, and so not shown in the counts
     before: tuple[status_records.GameStatus, ...] = ()  # the games of the previous status
@@ -214,7 +213,6 @@ def _status_without_conditions(inputs: StatusInputs) -> status_records.NodeStatu
         epoch=0 if leader is None else leader.seq,
         cluster_id=state.cluster_id or None,
         schema_version=state.schema_version,
-        can_finalize=inputs.can_finalize,
         voters=inputs.voters,
         missing_voters=inputs.missing_voters,
         alive_peers=tuple(peer.node_id for peer in alive_peers),
@@ -324,7 +322,7 @@ class _GameStatusBuilder:
             selfplay_share=0.0 if is_paused else self._shares.get(game),
             share_parts=dict(self._scheduler.score_components(inputs.state, game, inputs.now)) if is_trained else {},
             pace=describe_learning_settings(inputs.state, inputs.settings, game) if is_trained else "",
-            plan=describe_plan(count_samples(state, game), inputs.settings, state.schema_version) if is_trained else (),
+            plan=describe_plan(count_samples(state, game), inputs.settings) if is_trained else (),
             held=learner.held,
             blocked=len(learner.blocked),
             milestones=milestones,

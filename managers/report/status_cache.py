@@ -174,7 +174,6 @@ class StatusCache:
         if self.uptime_s >= SETTLED_S:
             yield from node.status.state_risks
         yield from node.status.settings_conflicts
-        yield from node.membership.schemas.outdated_node_conditions(self.state, self._monotonic())
         for condition in node.machine.conditions:
             if condition.type not in LEADER_TYPES:  # the status derives those for all nodes
                 yield condition.model_copy(update={"node": node.name})
@@ -244,9 +243,6 @@ class StatusCache:
         known_nodes = self._known_nodes(self._health(services))
         self._unhealthy_nodes = describe_unhealthy_nodes(silent, known_nodes.unfit)
 
-        schemas = self._node.membership.schemas
-        monotonic_now = self._monotonic()
-        lease_start = monotonic_now - self._node.settings.jobs.lease_seconds
         return StatusInputs(
             state=self.state,
             settings=self._node.settings,
@@ -277,7 +273,6 @@ class StatusCache:
             voters=self.voters,
             missing_voters=self._network.voters.unresponsive_voters,
             addresses=self.addresses,
-            can_finalize=self._node.is_leader and schemas.can_finalize(self.state, self._node.name, lease_start),
             notes=self._notes,
             missing=pipeline.files.game_counter.shards.missing,
             gpu_efficiency=self._measure_gpu_efficiency(known_nodes, silent),

@@ -10,12 +10,11 @@ from managers.runtime.unschedulable_reasons import INSUFFICIENT_MEMORY
 from managers.state.printable_line import Line
 from managers.state.records.base import StateRecord
 
-# This list is fixed, because nodes of version 0.1.0 cannot read a response with any other kind.
+# This list is fixed, because programs may know only these kinds.
 CauseKind = Literal["silent", "heat", "quota", "disk", "clock", "twin", "network", "memory", "version", "work"]
 
 FINDING_KINDS = {
     ConditionType.RESULTS_REJECTED: "member",
-    ConditionType.NODE_OUTDATED: "outdated",
     ConditionType.SHARED_TRAINING_DEGRADED: "helpers",
     ConditionType.NET_UNAVAILABLE: "net",
     ConditionType.SETTINGS_UNUSABLE: "unusable_settings",
@@ -40,14 +39,12 @@ NOTE_TYPES = frozenset(
         ConditionType.NODE_ISOLATED,
         ConditionType.NODE_DUPLICATED,
         ConditionType.BACKUP_STALLED,
-        ConditionType.UPGRADE_PENDING,
     }
 )
 CAUSE_KINDS: Mapping[str, CauseKind] = {  # by type, or by the reason of NodeUnschedulable
     unschedulable.SILENT: "silent",
     unschedulable.PAUSED: "work",
     unschedulable.DUPLICATE_KEY: "twin",
-    unschedulable.PROTOCOL_TOO_OLD: "version",
     unschedulable.RULES_DIFFER: "version",
     unschedulable.DISK_PRESSURE: "disk",
     unschedulable.MEMORY_PRESSURE: "memory",

@@ -58,13 +58,13 @@ class ChampionStatus(StateRecord):
     unrated_reason: str = ""  # why `vs_bundled` is missing (learning/champion_strength.py)
     unrated_text: Line = ""  # that reason in words, which follow the champion's name in a sentence
     rated_at: float | None = None  # when it was rated on the ladder
-    elo_scale: EloScale = "old"  # the scale of every Elo of this game; nodes of 0.4.0 send none
+    elo_scale: EloScale = "old"  # the scale of every Elo of this game
     elo_bound: EloBound | None = None
     old_scale_elo: float | None = None  # its Elo on the old scale; set once the ladder has taken over
     fails_no_net_baseline: bool = False
     verdict: Verdict | None = None  # against the net that the game began with; null until both are rated
     improved_at: float | None = None  # the latest promotion that was a gain (learning/measured_gains.py)
-    plateau_since: float | None = None  # `improved_at`, or else the first promotion; nodes of 0.4.0 send none
+    plateau_since: float | None = None  # `improved_at`, or else the first promotion
 
 
 class CandidateStatus(StateRecord):
@@ -320,7 +320,6 @@ class NodeStatus(StateRecord):
     epoch: int  # seq of the command by which the leader claimed leadership
     cluster_id: str | None  # None: not founded yet
     schema_version: int = 1  # the schema of the replicated state
-    can_finalize: bool = False  # only on the leader: all members support a newer schema
     voters: tuple[str, ...]  # nodes that vote in the consensus; none in a cluster of one
     missing_voters: tuple[str, ...] = ()  # the voters to which this node is not connected; set only if it votes itself
     alive_peers: tuple[str, ...]  # other nodes that are alive

@@ -103,8 +103,6 @@ class ConditionType(StrEnum):
     SETTINGS_CONFLICT = "SettingsConflict"
     SETTINGS_UNUSABLE = "SettingsUnusable"
     SETTINGS_NOT_APPLIED = "SettingsNotApplied"
-    NODE_OUTDATED = "NodeOutdated"
-    UPGRADE_PENDING = "UpgradePending"
 
     # learning
     HALTED = "Halted"
@@ -128,7 +126,7 @@ class ConditionType(StrEnum):
     RENTAL_BLOCKED = "RentalBlocked"
     GPU_TIME_WASTED = "GpuTimeWasted"
 
-    UNKNOWN = "Unknown"  # reported by a node of a later release
+    UNKNOWN = "Unknown"  # a type that this program does not know
 
     @classmethod
     def _missing_(cls, value: object) -> "ConditionType | None":
@@ -153,7 +151,7 @@ class Severity(StrEnum):
 class Condition(StateRecord):
     """Something that is wrong now, and what to do about it."""
 
-    model_config = ConfigDict(extra="ignore")  # later releases may add fields
+    model_config = ConfigDict(extra="ignore")
 
     type: ConditionType
     reason: Reason = ""  # the cause in CamelCase, such as Overdue

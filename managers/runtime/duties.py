@@ -9,8 +9,6 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Literal
 
-from pydantic import ConfigDict
-
 from managers.runtime.condition import Condition, ConditionRegistry, ConditionType, Severity
 from managers.state.printable_line import Line
 from managers.state.records.base import StateRecord
@@ -38,8 +36,6 @@ class DutySpec:
 
 class DutyStatus(StateRecord):
     """A duty as `/status` shows it."""
-
-    model_config = ConfigDict(extra="ignore")  # later releases may add fields
 
     name: str
     game: str = ""

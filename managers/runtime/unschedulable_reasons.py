@@ -1,6 +1,6 @@
 """The reasons of the condition NodeUnschedulable.
 
-Releases up to 0.3 send only the message and recognize the reason by its prefix, so the prefixes are fixed.
+Where only the message is at hand, the reason is recognized by its prefix, so the prefixes are fixed.
 """
 
 from managers.runtime.condition import Condition, ConditionType
@@ -8,7 +8,6 @@ from managers.runtime.condition import Condition, ConditionType
 PAUSED = "Paused"
 PREEMPTED = "Preempted"
 DUPLICATE_KEY = "DuplicateKey"
-PROTOCOL_TOO_OLD = "ProtocolTooOld"
 RULES_DIFFER = "RulesDiffer"
 DISK_PRESSURE = "DiskPressure"
 MEMORY_PRESSURE = "MemoryPressure"
@@ -20,7 +19,6 @@ PREFIXES = {
     PAUSED: "paused for its owner",
     PREEMPTED: "its machine is being taken away",
     DUPLICATE_KEY: "two processes run with its key",
-    PROTOCOL_TOO_OLD: "speaks protocol ",
     RULES_DIFFER: "plays by other rules ",
     DISK_PRESSURE: "disk: ",
     MEMORY_PRESSURE: "memory: ",
@@ -34,5 +32,5 @@ def unschedulable_condition(reason: str, suffix: str = "", remedy: str = "", val
 
 
 def infer_reason_code(reason: str, message: str) -> str:
-    """Return a node's reason code. Older releases send none, so it is inferred from the message, or else empty."""
+    """Return a node's reason code. If none is given, it is inferred from the message, or else empty."""
     return reason or next((name for name, prefix in PREFIXES.items() if message.startswith(prefix)), "")

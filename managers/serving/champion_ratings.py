@@ -40,7 +40,7 @@ def champion_strength_conditions(game: str, rating: PlayerRating) -> Iterator[Co
             type=ConditionType.CHAMPION_UNMEASURED,
             severity=Severity.INFO,  # every champion begins like this
             message=f"The champion of {game} has no result against the bundled net, so it may be weaker.",
-            remedy="A cluster with state schema 3 rates each champion shortly after its promotion.",
+            remedy="A cluster rates each champion shortly after its promotion.",
             game=game,
         )
     if not rating.weaker_than_bundled:

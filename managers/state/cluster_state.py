@@ -5,7 +5,7 @@ from typing import Literal
 
 from pydantic import Field
 
-from managers.state.records.base import ClusterId, Count, Game, Name, StateRecord, Text, Time
+from managers.state.records.base import ClusterId, Count, Game, Name, StateRecord, Text, Time, optional_field
 from managers.state.records.experiments import Experiment
 from managers.state.records.jobs import JobTable
 from managers.state.records.learners import Learner
@@ -14,18 +14,10 @@ from managers.state.records.settings import ClusterSettings
 from managers.state.records.tokens import AdminTokenRecord, GuestInvitation, ViewToken
 from managers.state.records.withdrawals import WithdrawalRecord
 from managers.state.refusals import CommandRefusal
-from managers.state.schema import RECIPE_SCHEMA, SCHEMA_NEWEST, VERDICT_SCHEMA, field_added_in_schema
 
+SCHEMA = 5  # the version of snapshots and commands (docs/formats/versions.md)
+SEARCH_VERSION = 2  # of gauntlets and canaries
 SMALL_CLUSTER_MAX = 12  # up to this many nodes, all read each other's lists of files
-LAST_RENTAL_SCHEMA = 3  # the first state schema with `last_rental_at`
-
-
-def snapshot_format_name(schema_version: int) -> str:
-    """The format name of a snapshot, which is where the state stores its schema version."""
-    return f"ringrift.state/{schema_version}"
-
-
-STATE_FORMATS = {snapshot_format_name(version): version for version in range(1, SCHEMA_NEWEST + 1)}
 
 
 class TransitionKind(StrEnum):
@@ -73,7 +65,7 @@ class CommandResult(StateRecord):
     accepted: bool
     seq: Count  # the state's seq after the command
     reason: Text = ""  # why it was refused, for people; the state stores only `refusal`
-    refusal: CommandRefusal | None = field_added_in_schema(2, None)  # None too if rejected before reaching the log
+    refusal: CommandRefusal | None = optional_field(None)  # None too if rejected before reaching the log
     job: Name | None = None  # the job that it queued
     transitions: tuple[StateTransition, ...] = ()
 
@@ -88,7 +80,7 @@ class ClientLastResult(StateRecord):
 class ClusterState(StateRecord):
     """The replicated state: the same on every node that has applied the same commands."""
 
-    form: str = snapshot_format_name(SCHEMA_NEWEST)
+    form: str = f"ringrift.state/{SCHEMA}"
     seq: Count = 0  # number of accepted commands; fences, epochs and reigns are values of it
     cluster_id: ClusterId | Literal[""] = ""  # "": not assigned yet
     now: Time = 0.0  # the latest time that an accepted command carried
@@ -98,36 +90,30 @@ class ClusterState(StateRecord):
     roles: dict[str, RoleLease] = Field(default_factory=dict)
     voters: tuple[Name, ...] = ()  # members that should vote in the consensus; none in a cluster of one
     halt: Halt | None = None
-    settings: ClusterSettings | None = field_added_in_schema(2, None)  # None: not seeded, so each node uses its own
+    settings: ClusterSettings | None = optional_field(None)  # None: not seeded, so each node uses its own
     # The latest result of each client, to recognize retries.
     answered: dict[str, ClientLastResult] = Field(default_factory=dict)
-    invitations: dict[str, GuestInvitation] = field_added_in_schema(2, {})
-    view_tokens: dict[str, ViewToken] = field_added_in_schema(2, {})
-    admin_token: AdminTokenRecord | None = field_added_in_schema(2, None)
+    invitations: dict[str, GuestInvitation] = optional_field({})
+    view_tokens: dict[str, ViewToken] = optional_field({})
+    admin_token: AdminTokenRecord | None = optional_field(None)
     # The origins of former members whose games are still counted.
-    former_members: dict[str, NodeTrustOrigin] = field_added_in_schema(2, {})
-    # Guests from schema 1 that count as rented, but may have been invited.
-    unconfirmed_rentals: tuple[Name, ...] = field_added_in_schema(2, ())
-    experiments: dict[int, Experiment] = field_added_in_schema(2, {})  # by number, oldest first
-    withdrawals: dict[str, WithdrawalRecord] = field_added_in_schema(3, {})  # by guest
+    former_members: dict[str, NodeTrustOrigin] = optional_field({})
+    experiments: dict[int, Experiment] = optional_field({})  # by number, oldest first
+    withdrawals: dict[str, WithdrawalRecord] = optional_field({})  # by guest
     # When the cluster last rented a machine. A rental ledger that was written before then is incomplete.
-    last_rental_at: Time | None = field_added_in_schema(LAST_RENTAL_SCHEMA, None)
+    last_rental_at: Time | None = optional_field(None)
     # When a machine was last ordered while the cluster had none. The gains of a rental are measured from here.
-    rental_began_at: Time = field_added_in_schema(VERDICT_SCHEMA, 0.0)
+    rental_began_at: Time = optional_field(0.0)
     # Nets that were trained before this time are tested, however little they have learned.
-    final_tests_at: Time = field_added_in_schema(RECIPE_SCHEMA, 0.0)
+    final_tests_at: Time = optional_field(0.0)
     # Configurations that rented machines do not play, because their Elo has stopped rising. Other machines still play
     # them.
-    rental_paused_games: tuple[Game, ...] = field_added_in_schema(3, ())
-    # Tokens in their schema 1 encoding, each with its position in the table of members or roles. Only schema1/ uses
-    # these two fields, and they are never written.
-    schema1_members: dict[str, tuple[int, Member]] = field_added_in_schema(2, {})
-    schema1_roles: dict[str, tuple[int, RoleLease]] = field_added_in_schema(2, {})
+    rental_paused_games: tuple[Game, ...] = optional_field(())
 
     @property
-    def common_search_version(self) -> int:
-        """The newest version of the search that every member has."""
-        return 1 if self.schema_version == 1 else 2
+    def search_version(self) -> int:
+        """The version of the search with which nets are evaluated."""
+        return SEARCH_VERSION
 
     @property
     def working_cores(self) -> int:
@@ -171,8 +157,8 @@ class ClusterState(StateRecord):
 
     @property
     def schema_version(self) -> int:
-        """The schema in which the cluster writes commands and snapshots."""
-        return STATE_FORMATS[self.form]
+        """The version of the state's format, as the status reports it."""
+        return int(self.form.rpartition("/")[2])
 
     @property
     def epoch(self) -> int:

@@ -22,23 +22,22 @@ from managers.state.records.base import (
     Stem,
     Text,
     Time,
+    optional_field,
 )
 from managers.state.records.experiments import ExperimentPlan, ExperimentStatus
 from managers.state.records.jobs import ReportedCause, SoloTrainingTime
 from managers.state.records.learners import SelfplayCount, UserEloBaseline
-from managers.state.records.members import MEMBERS_MAX, NodeTrustOrigin
+from managers.state.records.members import NodeTrustOrigin
 from managers.state.records.net_labels import NetName, NetNote
 from managers.state.records.run_history import LossCurve
 from managers.state.records.settings import KEYS_MAX, SettingKey, SettingsChangeSource, SettingValues
 from managers.state.records.tasks import GauntletOptions, JobOutcome, Task
 from managers.state.records.tokens import Expiry, GuestName, GuestOrigin, TokenDigest
 from managers.state.records.withdrawals import WithdrawalRecord
-from managers.state.schema import RECIPE_SCHEMA, SCHEMA_NEWEST, field_added_in_schema
 from ringrift_core.config.field_types import NetSize
 from ringrift_core.config.settings_sections import SyncStrategyName
 from ringrift_core.game.config_key import CONFIG_KEYS
 
-VERSION = 1  # default version of a command, which names the schema that it is encoded in
 AT_MAX = 1e11  # unix seconds; deadlines are computed from it and must still fit a `Time` (below 1e12)
 
 
@@ -50,7 +49,7 @@ class Enqueue(StateRecord):
     priority: Annotated[int, Field(ge=0, le=1000)]
     cores: Annotated[int, Field(ge=1, le=1024)] = 1
     attempts_max: Annotated[int, Field(ge=1, le=100)] = 3
-    pinned_node: Name | None = field_added_in_schema(2, None)
+    pinned_node: Name | None = optional_field(None)
 
 
 class Assign(StateRecord):
@@ -73,8 +72,6 @@ class MarkJobStarted(StateRecord):
 class ReportSoloTrainingTime(StateRecord):
     """Report how long a training run would take without helpers."""
 
-    SINCE = 2
-
     kind: Literal["report_pace"] = "report_pace"
     job: Name
     fence: Count
@@ -89,7 +86,7 @@ class Complete(StateRecord):
     fence: Count
     outcome: JobOutcome
     # A run's losses; they are kept out of the outcome, which the state stores for thousands of jobs.
-    curve: LossCurve = field_added_in_schema(2, ())
+    curve: LossCurve = optional_field(())
 
 
 class Fail(StateRecord):
@@ -100,9 +97,9 @@ class Fail(StateRecord):
     fence: Count
     reason: Text
     retry_after_s: Annotated[float, Field(ge=0, le=1e6)] | None = 5.0
-    cause: ReportedCause | None = field_added_in_schema(2, None)
+    cause: ReportedCause | None = optional_field(None)
     # If a run failed for lack of games, the games that it could read.
-    available: SelfplayCount | None = field_added_in_schema(2, None)
+    available: SelfplayCount | None = optional_field(None)
 
 
 class RequeueJob(StateRecord):
@@ -112,7 +109,7 @@ class RequeueJob(StateRecord):
     job: Name
     fence: Count
     reason: Text
-    cause: ReportedCause | None = field_added_in_schema(2, None)
+    cause: ReportedCause | None = optional_field(None)
 
 
 class Cancel(StateRecord):
@@ -130,15 +127,6 @@ class InitClusterId(StateRecord):
     cluster_id: ClusterId
 
 
-class FinalizeUpgrade(StateRecord):
-    """Raise the schema version. Nodes that do not support the new one can no longer take part."""
-
-    SINCE = 2
-
-    kind: Literal["finalize"] = "finalize"
-    schema_version: Annotated[int, Field(ge=2, le=SCHEMA_NEWEST)]
-
-
 class Join(StateRecord):
     """Add a node, or begin a new session of a member; its earlier sessions lose the jobs leased to them."""
 
@@ -154,13 +142,11 @@ class Join(StateRecord):
     spot: bool = False
     protocol: Count = 0
     rules: Name | Literal[""] = ""
-    origin: NodeTrustOrigin = field_added_in_schema(2, NodeTrustOrigin.OWN)  # ignored for members and invited nodes
+    origin: NodeTrustOrigin = optional_field(NodeTrustOrigin.OWN)  # ignored for members and invited nodes
 
 
 class ReportTrustedAddress(StateRecord):
     """Report a member's address in `training.trusted_network`, and the GPUs that it would train with there."""
-
-    SINCE = 2
 
     kind: Literal["report_network"] = "report_network"
     node: Name
@@ -172,8 +158,6 @@ class ReportTrustedAddress(StateRecord):
 class Invite(StateRecord):
     """Let one guest join with a key."""
 
-    SINCE = 2
-
     kind: Literal["invite"] = "invite"
     node: GuestName
     origin: GuestOrigin
@@ -181,19 +165,8 @@ class Invite(StateRecord):
     expires_at: Expiry
 
 
-class ConfirmRentals(StateRecord):
-    """Name the unconfirmed rentals that are in the renter's ledger; the others become invited guests."""
-
-    SINCE = 2
-
-    kind: Literal["confirm_rentals"] = "confirm_rentals"
-    nodes: Annotated[tuple[GuestName, ...], Field(max_length=MEMBERS_MAX)]
-
-
 class SetWithdrawal(StateRecord):
     """Withdraw the games and results of a guest, or reinstate them."""
-
-    SINCE = 3
 
     kind: Literal["set_withdrawal"] = "set_withdrawal"
     node: GuestName
@@ -203,8 +176,6 @@ class SetWithdrawal(StateRecord):
 class SetRentalPauses(StateRecord):
     """Name the games that rented machines should not play."""
 
-    SINCE = 3
-
     kind: Literal["set_rental_pauses"] = "set_rental_pauses"
     games: Annotated[tuple[Game, ...], Field(max_length=len(CONFIG_KEYS))]
 
@@ -212,15 +183,11 @@ class SetRentalPauses(StateRecord):
 class RequestFinalTests(StateRecord):
     """Have the newest nets tested now, because a rental or a timed run is about to end."""
 
-    SINCE = RECIPE_SCHEMA
-
     kind: Literal["request_final_tests"] = "request_final_tests"
 
 
 class AddViewToken(StateRecord):
     """Add a read-only token."""
-
-    SINCE = 2
 
     kind: Literal["add_view_token"] = "add_view_token"
     name: GuestName
@@ -231,8 +198,6 @@ class AddViewToken(StateRecord):
 class SetAdminToken(StateRecord):
     """Make a node's admin token that of the cluster."""
 
-    SINCE = 2
-
     kind: Literal["set_admin_token"] = "set_admin_token"
     digest: TokenDigest
     node: Name
@@ -241,8 +206,6 @@ class SetAdminToken(StateRecord):
 
 class RevokeAdminToken(StateRecord):
     """Stop accepting the admin token that a node has set."""
-
-    SINCE = 2
 
     kind: Literal["revoke_admin_token"] = "revoke_admin_token"
     digest: TokenDigest
@@ -340,13 +303,11 @@ class AddNet(StateRecord):
     parent: Digest | None
     evaluations: Count = 0
     samples_total: Count = 0
-    arch: NetSize = field_added_in_schema(2, "nano")  # as its checkpoint names it
+    arch: NetSize = optional_field("nano")  # as its checkpoint names it
 
 
 class LabelNet(StateRecord):
     """Set the name and the note of a net; None leaves one unchanged."""
-
-    SINCE = 2
 
     kind: Literal["label_net"] = "label_net"
     game: Game
@@ -365,8 +326,8 @@ class Promote(StateRecord):
     how: Literal["gate", "manual"]
     evidence: Stem | None = None
     reason: Text
-    restarts_training: bool = field_added_in_schema(3, default=False)  # selfplay and training continue from this net
-    bundled: BundledNet | None = field_added_in_schema(3, None)  # set for the bundled net; implies `restarts_training`
+    restarts_training: bool = optional_field(default=False)  # selfplay and training continue from this net
+    bundled: BundledNet | None = optional_field(None)  # set for the bundled net; implies `restarts_training`
 
 
 class RollBack(StateRecord):
@@ -392,8 +353,6 @@ class SuspendAutoRollbacks(StateRecord):
 class SetSyncStrategy(StateRecord):
     """Select the sync strategy of one net, which need not be known yet."""
 
-    SINCE = 2
-
     kind: Literal["set_sync_strategy"] = "set_sync_strategy"
     game: Game
     sha256: Digest
@@ -402,8 +361,6 @@ class SetSyncStrategy(StateRecord):
 
 class SetBaseline(StateRecord):
     """Record the baseline that a user has given for a net."""
-
-    SINCE = 2
 
     kind: Literal["set_baseline"] = "set_baseline"
     game: Game
@@ -429,8 +386,6 @@ class ResumeAll(StateRecord):
 class ChangeSettings(StateRecord):
     """Set and unset cluster-wide settings, if their revision is still `expected`; 0 seeds them."""
 
-    SINCE = 2
-
     kind: Literal["change_settings"] = "change_settings"
     expected: Annotated[int, Field(ge=0, lt=1 << 40)]
     values: SettingValues
@@ -443,16 +398,12 @@ class ChangeSettings(StateRecord):
 class StartExperiment(StateRecord):
     """Add an experiment."""
 
-    SINCE = 2
-
     kind: Literal["start_experiment"] = "start_experiment"
     plan: ExperimentPlan
 
 
 class ReportExperimentSlots(StateRecord):
     """Report how many slots an experiment is using now, and how many the cluster has."""
-
-    SINCE = 2
 
     kind: Literal["meter_experiment"] = "meter_experiment"
     experiment: Count
@@ -463,8 +414,6 @@ class ReportExperimentSlots(StateRecord):
 class DiscardNodeTrials(StateRecord):
     """Forget the results that a node has reported for an experiment, so that those trials run again."""
 
-    SINCE = 2
-
     kind: Literal["discard_trials"] = "discard_trials"
     experiment: Count
     node: Name
@@ -472,8 +421,6 @@ class DiscardNodeTrials(StateRecord):
 
 class EndExperiment(StateRecord):
     """End an experiment and cancel its jobs."""
-
-    SINCE = 2
 
     kind: Literal["end_experiment"] = "end_experiment"
     experiment: Count
@@ -484,8 +431,6 @@ class EndExperiment(StateRecord):
 class AdoptVariant(StateRecord):
     """Change the settings to those of a variant, and record that with its experiment."""
 
-    SINCE = 2
-
     kind: Literal["adopt_variant"] = "adopt_variant"
     experiment: Count
     variant: Count
@@ -494,12 +439,11 @@ class AdoptVariant(StateRecord):
 
 CommandPayload = Annotated[
     Enqueue | Assign | MarkJobStarted | Complete | Fail | RequeueJob | Cancel | InitClusterId | Join | ExpireLeases
-    | Drain | RemoveMember | ReportSoloTrainingTime | Invite | ConfirmRentals | AddViewToken | SetAdminToken
+    | Drain | RemoveMember | ReportSoloTrainingTime | Invite | AddViewToken | SetAdminToken
     | RevokeAdminToken | ReportTrustedAddress | SetSyncStrategy | StartExperiment | ReportExperimentSlots
     | DiscardNodeTrials | EndExperiment | AdoptVariant | TakeRole | YieldRole | SetVoters | ReportSelfplayCount
     | QualifyCandidate | QueueGauntlet | AddNet | Promote | RollBack | SuspendAutoRollbacks | HaltAll | ResumeAll
-    | ChangeSettings | SetBaseline | LabelNet | SetWithdrawal | SetRentalPauses | RequestFinalTests
-    | FinalizeUpgrade,
+    | ChangeSettings | SetBaseline | LabelNet | SetWithdrawal | SetRentalPauses | RequestFinalTests,
     Field(discriminator="kind"),
 ]  # fmt: skip
 
@@ -507,7 +451,7 @@ CommandPayload = Annotated[
 class CommandEnvelope(StateRecord):
     """A command with its client, sequence number and time."""
 
-    version: int = VERSION
+    form: Literal["ringrift.command/5"] = "ringrift.command/5"
     client: Name
     sequence: Annotated[int, Field(ge=1, lt=1 << 62)]
     at: Annotated[Time, Field(lt=AT_MAX)]
@@ -519,7 +463,7 @@ _COMMAND = TypeAdapter(CommandEnvelope)
 
 
 def encode(command: CommandEnvelope) -> bytes:
-    """Encode a command as JSON without converting it. versioned_codec.py converts between versions."""
+    """Encode a command as JSON."""
     return command.model_dump_json().encode()
 
 

@@ -9,10 +9,9 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 
 from managers.state.cluster_state import ClusterState, CommandResult
-from managers.state.commands import CommandEnvelope, CommandPayload
+from managers.state.commands import CommandEnvelope, CommandPayload, encode
 from managers.state.leadership_claim import Leadership
 from managers.state.ports import BusyError, Consensus
-from managers.state.versioned_codec import encode_command
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import StorageError
 
@@ -52,11 +51,6 @@ class Proposer:
     def epoch(self) -> int | None:
         """The epoch that commands carry now, or None if they are valid in any epoch."""
         return None if self._leadership is None else self._leadership.epoch
-
-    @property
-    def schema_version(self) -> int:
-        """The state schema in which commands are encoded now."""
-        return self._consensus.state.schema_version
 
     async def propose(self, payload: CommandPayload) -> CommandResult:
         """Propose a command and return its result; retries for as long as the command cannot be written."""
@@ -103,7 +97,7 @@ class Proposer:
         if self._check_clock is not None:
             await self._check_clock()
         dated = command.model_copy(update={"at": self._clock()})
-        return await self._consensus.propose(encode_command(dated, self._consensus.state), PROPOSE_S)
+        return await self._consensus.propose(encode(dated), PROPOSE_S)
 
     def _build_command(self, payload: CommandPayload) -> CommandEnvelope:
         """Number a command; `_send` dates it."""

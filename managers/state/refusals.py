@@ -1,7 +1,6 @@
 """Why the state refuses a command: a code with parameters. reason_messages.py has the text for people.
 
-The state stores each client's latest refusal, so codes and parameters are part of the schema: a released one never
-changes, and a new one may be raised only from the schema version that adds it.
+The state stores each client's latest refusal, so codes and parameters are part of its format, and never change.
 """
 
 from enum import StrEnum, auto
@@ -89,8 +88,6 @@ class RefusalCode(StrEnum):
 
 class CommandRefusal(StateRecord):
     """A reason code and the values that it refers to."""
-
-    SINCE = 2
 
     code: RefusalCode
     params: dict[Name, Text]

@@ -23,8 +23,8 @@ from p2p.auth.browser_sessions import BrowserSessions, cookie_name
 from p2p.auth.lanes import classify_request_lane
 from p2p.auth.principals import EVERYBODY, OUTSIDERS, Principal, always_valid
 from p2p.auth.refusal import Refusal
+from p2p.auth.release_check import ONE_RELEASE_REMEDY, OTHER_RELEASE, is_node_of_other_release
 from p2p.auth.request_signatures import ENVELOPE_HEADER, RequestVerifier, SignedRequestParts
-from p2p.auth.schema_fence import OutdatedNodeFence, check_schema_support, parse_schema_header
 from p2p.auth.spending_rules import can_change_spend, is_guarded_join
 from p2p.auth.token_credentials import (
     ADMIN_VARIABLE,
@@ -50,6 +50,7 @@ from p2p.transport.server.error_responses import Handler, RequestError
 from p2p.transport.server.json_io import read_body, require_valid_json
 from p2p.transport.server.local_proxy import LocalProxyDetector
 from p2p.transport.server.refusal_log import RefusalLog
+from ringrift_core.config.version import VERSION
 
 PRINCIPAL = web.RequestKey("principal", Principal)  # whose permissions the request has
 SENDER = web.RequestKey("sender", str)  # the node that signed the request; absent if none did
@@ -58,7 +59,6 @@ PAGE = web.RequestKey("page", PageOriginKind)  # the page that sent the request
 GRANT = web.RequestKey("grant", AccessGrant)  # what the credential of the request allows; absent without one
 SAFE_METHODS = frozenset({"GET", "HEAD"})
 NO_CREDENTIAL = "no_credential"  # refusal code: this request needs a token
-UNFENCED_PATH = "/cluster/standing"  # open to outdated nodes, so that an old voter learns that it was replaced
 HEALTH_PATHS = frozenset({"/health", "/livez", "/readyz"})
 BODY_S = 10.0  # time limit for receiving a whole request body
 CHALLENGE = {"WWW-Authenticate": 'Bearer realm="ringrift"'}
@@ -85,7 +85,6 @@ class AuthDependencies:
     token_folder: Path | None = None  # the data folder, if the admin token in it is this node's
     cluster: ClusterTokenVerifier = field(default_factory=ClusterTokenVerifier)  # checks cluster-wide tokens
     public_url: str | None = None  # where a proxy serves this port; then no TCP connection counts as local
-    fence: OutdatedNodeFence = field(default_factory=OutdatedNodeFence)
     no_handler_message: Callable[[], str] = lambda: NO_PATH  # the error text for a known route that has no handler here
 
 
@@ -111,12 +110,14 @@ def auth_middleware(gate: AuthDependencies) -> Middleware:
         peer = await _classify_connection(gate, proxies, request)
         try:
             host = _validate_host_header(gate, request, peer)
+            if request.path.startswith("/cluster/"):
+                _require_same_release(request)
             methods = allowed_methods(_path_without_query(request)) if request.method == "OPTIONS" else []
             if methods:
                 return web.Response(status=204, headers={"Allow": ",".join(methods)})  # for haproxy's health check
             await _authorize_request(gate, request, peer, host)
             if SENDER in request:
-                return await _handle_unless_too_old(gate.fence, request, handler)
+                _require_same_release(request)
             return await handler(request)
         except RequestRefusedError as error:
             # A closed connection cannot be recognized as local, so a local client that has timed out seems to lack a
@@ -129,24 +130,10 @@ def auth_middleware(gate: AuthDependencies) -> Middleware:
     return check_request
 
 
-async def _handle_unless_too_old(
-    fence: OutdatedNodeFence, request: web.Request, handler: Handler
-) -> web.StreamResponse:
-    """Handle a member's request, unless its release is too old for the state schema."""
-    node = request[SENDER]
-    supported = parse_schema_header(request.headers)
-    fence.record(node, supported)
-
-    def check() -> None:
-        refusal = check_schema_support(node, supported, fence.cluster_schema())
-        if refusal is not None and _path_without_query(request) != UNFENCED_PATH:
-            raise RequestRefusedError(refusal)
-
-    check()
-    response = await handler(request)
-    if not response.prepared:
-        check()  # the schema may have been finalized during a long poll
-    return response
+def _require_same_release(request: web.Request) -> None:
+    if is_node_of_other_release(request.headers.get("User-Agent", "")):
+        text = f"this node runs RingRift {VERSION}, and the calling node runs another release: {ONE_RELEASE_REMEDY}"
+        raise _refusal_error(OTHER_RELEASE, 409, text)
 
 
 async def _classify_connection(

@@ -64,7 +64,6 @@ class ForwardedBodyRewriters:
 
     request: Translate = keep_body_unchanged  # rewrites the body of the request
     response: Translate = keep_body_unchanged  # rewrites the body of the leader's successful response
-    error: Translate = keep_body_unchanged  # rewrites the body of the leader's error response
 
 
 NO_TRANSLATION = ForwardedBodyRewriters()
@@ -151,8 +150,9 @@ class LeaderForwarder:
         if status == 401 and "Authorization" not in request.headers:  # the user sent no token that could be wrong
             reason = f"it does not accept the token of {self._node}" if auth_header else _no_token_message(self._node)
             raise _not_leader_error(leader, reason)
-        translate = translation.response if status < 400 else translation.error
-        return web.Response(body=await translate(body), status=status, content_type=content_type)
+        if status < 400:
+            body = await translation.response(body)
+        return web.Response(body=body, status=status, content_type=content_type)
 
     def _build_auth_header(self, request: web.Request) -> Mapping[str, str]:
         """Return the `Authorization` header for the leader.

@@ -6,11 +6,10 @@ from typing import Any
 
 import orjson
 from pydantic import BaseModel, ValidationError
-from pydantic.json_schema import GenerateJsonSchema, JsonSchemaMode, models_json_schema
+from pydantic.json_schema import JsonSchemaMode, models_json_schema
 
 from p2p.api.route_spec import QueryParam, Route
 from p2p.api.routes import ROUTES
-from p2p.api.schemas.published_names import published_schema_name
 from p2p.api.schemas.responses import OpenApiResponse
 from p2p.auth.principals import EVERYBODY
 
@@ -33,14 +32,6 @@ ERROR_SCHEMA: dict[str, object] = {
 }
 
 
-class StableNameSchemaGenerator(GenerateJsonSchema):
-    """Generates schemas under their published names."""
-
-    def normalize_name(self, name: str) -> str:
-        """Return the key of a class in the definitions."""
-        return published_schema_name(super().normalize_name(name))
-
-
 def openapi_json(routes: Sequence[Route] = ROUTES, title: str = TITLE) -> str:
     """Return the OpenAPI description as JSON."""
     return orjson.dumps(build_openapi(routes, title), option=orjson.OPT_SORT_KEYS).decode()
@@ -50,8 +41,7 @@ def build_openapi(routes: Sequence[Route] = ROUTES, title: str = TITLE) -> dict[
     """Return the OpenAPI description."""
     models = _collect_schema_models(routes)
     inputs: list[tuple[type[BaseModel], JsonSchemaMode]] = [(model, "validation") for model in models]
-    _, schemas = models_json_schema(inputs, ref_template=SCHEMAS, schema_generator=StableNameSchemaGenerator)
-    titled_schemas = {name: schema | {"title": name} for name, schema in schemas.get("$defs", {}).items()}
+    _, schemas = models_json_schema(inputs, ref_template=SCHEMAS)
 
     paths: dict[str, dict[str, object]] = {}
     for route in routes:
@@ -62,7 +52,7 @@ def build_openapi(routes: Sequence[Route] = ROUTES, title: str = TITLE) -> dict[
         "info": {"title": title, "version": "1"},
         "paths": paths,
         "components": {
-            "schemas": {**titled_schemas, "Error": ERROR_SCHEMA},
+            "schemas": {**schemas.get("$defs", {}), "Error": ERROR_SCHEMA},
             "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}},
         },
     }
@@ -136,7 +126,7 @@ def _describe_media_type(model: type[BaseModel] | None) -> dict[str, Any]:
         return {"text/plain": {"schema": {"type": "string"}}}
     if model is OpenApiResponse:
         return {"application/json": {"schema": {"type": "object"}}}
-    return {"application/json": {"schema": {"$ref": SCHEMAS.format(model=published_schema_name(model.__name__))}}}
+    return {"application/json": {"schema": {"$ref": SCHEMAS.format(model=model.__name__)}}}
 
 
 def _path_parameters(route: Route) -> Iterator[dict[str, object]]:

@@ -52,6 +52,6 @@ class HttpNodeProbe:
         if response.status not in {200, FAILING}:
             raise ProbeError(f"{url} responded with status {response.status}")
         try:
-            return Health.model_validate_json(response.content, extra="ignore")  # newer versions may send more fields
+            return Health.model_validate_json(response.content, extra="ignore")
         except ValidationError:
             raise ProbeError(f"{url} sent a response that this version does not understand") from None

@@ -11,7 +11,6 @@ from p2p.auth.access_tokens import ClusterTokenVerifier
 from p2p.auth.browser_sessions import BrowserSessions
 from p2p.auth.expiry_warnings import check_certificate_expiry
 from p2p.auth.request_signatures import RequestVerifier
-from p2p.auth.schema_fence import OutdatedNodeFence
 from p2p.auth.secret_reloader import SecretReloader, ignored_file_conditions
 from p2p.auth.token_credentials import ADMIN_VARIABLE, Credentials, folder_token_path, load_credentials
 from p2p.transport.request_source import normalize_address
@@ -55,7 +54,6 @@ class ListenerSecurity:
         verifier: RequestVerifier | None = None,
         epoch: Callable[[], int] = lambda: 0,
         cluster: ClusterTokenVerifier | None = None,
-        fence: OutdatedNodeFence | None = None,
     ) -> AuthDependencies:
         """Build the dependencies of the auth middleware.
 
@@ -74,7 +72,6 @@ class ListenerSecurity:
             cluster=cluster or ClusterTokenVerifier(),
             public_url=self.public_url,
             token_folder=self.token_folder,
-            fence=fence or OutdatedNodeFence(),
         )
 
 

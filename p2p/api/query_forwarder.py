@@ -8,7 +8,6 @@ from pydantic import BaseModel, ValidationError
 
 from p2p.api.auth_middleware import SENDER
 from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
-from p2p.transport.client.errors import NO_PATH
 from p2p.transport.client.signed_calls import CallError, CallRefusedError
 from p2p.transport.server.error_responses import RequestError
 
@@ -35,9 +34,6 @@ class PeerQueryForwarder:
         try:
             return await self._calls.request(node, "GET", path, timeout_s=timeout_s, bytes_max=RESPONSE_BYTES_MAX)
         except CallRefusedError as error:
-            if error.message == NO_PATH:
-                text = f"{node} has this information, but is running an older version: update it"
-                raise RequestError(text, 503) from None
             raise RequestError(error.message, error.status, code=error.code) from None
         except CallError as error:
             raise RequestError(f"{node} has this information, but cannot be reached: {error}", 503) from None
@@ -45,9 +41,9 @@ class PeerQueryForwarder:
     async def fetch_record[ResponseT: BaseModel](
         self, node: str, path: str, schema: type[ResponseT], timeout_s: float = QUERY_TIMEOUT_S
     ) -> ResponseT:
-        """Like `fetch_bytes`, but parse the response as `schema`. Fields of newer releases are ignored."""
+        """Like `fetch_bytes`, but parse the response as `schema`."""
         content = await self.fetch_bytes(node, path, timeout_s)
         try:
-            return schema.model_validate_json(content, extra="ignore")
+            return schema.model_validate_json(content)
         except ValidationError:
             raise RequestError(f"{node} sent a response that this version does not understand", 503) from None

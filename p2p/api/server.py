@@ -18,7 +18,6 @@ from aiohttp import web
 
 from managers.runtime.condition import Condition, ConditionType, Severity
 from p2p.api.auth_middleware import AuthDependencies, auth_middleware
-from p2p.api.old_clients import strip_new_fields_middleware
 from p2p.api.openapi import openapi_json
 from p2p.api.port_security import ListenerSecurity
 from p2p.api.request_metrics import RequestMetrics, request_count_middleware
@@ -56,7 +55,7 @@ def build_node_app(
     """Build an application with these handlers. With `aliased`, it has only the routes of the monitoring ports."""
     count_requests = request_count_middleware(metrics)
     check_auth = auth_middleware(auth)
-    middlewares = [count_requests, error_middleware, check_auth, strip_new_fields_middleware]
+    middlewares = [count_requests, error_middleware, check_auth]
     app = web.Application(middlewares=middlewares, client_max_size=BODY_BYTES_MAX)
     routes = [route for route in ROUTES if route.aliased] if aliased else ROUTES
     app.add_routes(build_route_defs(handlers, routes))

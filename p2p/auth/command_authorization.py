@@ -111,10 +111,6 @@ def _is_own_join(payload: commands.Join, node: str, state: ClusterState) -> bool
     return payload.node == node and payload.origin is origin
 
 
-def _was_last_renter_role_holder(_: commands.ConfirmRentals, node: str, state: ClusterState) -> bool:
-    return RENTER in state.roles and state.roles[RENTER].node == node
-
-
 def _is_job_assignee(payload: _JobCommand, node: str, state: ClusterState) -> bool:
     job = state.jobs.get(payload.job)
     return job is not None and job.node == node
@@ -154,7 +150,6 @@ RIGHTS: Mapping[type, RightCheck] = {
     commands.SetWithdrawal: _can_withdraw,
     commands.Invite: _holds_renter_role,
     commands.SetRentalPauses: _holds_renter_role,
-    commands.ConfirmRentals: _was_last_renter_role_holder,
     commands.RevokeAdminToken: _is_about_sender,
     commands.RemoveMember: _can_remove_node,
     commands.Drain: _is_renter_acting_on_guest,

@@ -13,6 +13,7 @@ from pathlib import Path
 from managers.essentials import is_ledger_complete
 from managers.log.disk import DiskFolder
 from managers.log.durable_log import DurableLog
+from managers.machine.format_versions import check_and_record_versions
 from managers.machine.node_folder import NodeFolder
 from managers.rental.ledger import Ledger
 from managers.rental.ledger_storage import write_ledger
@@ -22,7 +23,6 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import CommandEnvelope, RemoveMember
 from managers.state.records.learners import Learner
 from managers.state.reducers.apply_command import apply
-from managers.state.schema_header import read_snapshot_schema
 from managers.state.state_machine import StateMachine
 from p2p.backup.contents import DataFile, list_backup_subfolders
 from p2p.backup.header import read_backup_header
@@ -64,7 +64,8 @@ def restore(backup: Path, folder: NodeFolder, now: float = 0.0) -> RestoreResult
         raise RingriftError(f"{folder.root} already holds the data of a node; choose an empty folder")
     contents = read_verified_contents(backup)
 
-    make_writable_folder(folder.root)
+    make_writable_folder(folder.lock_folder)
+    check_and_record_versions(folder)
     copied = _copy_missing(_drop_superseded_shards(contents.files), folder.root)
     copy_spending_if_newer(NodeFolder(contents.root), folder)
     restore_guest_records(contents.records, contents.files, folder)
@@ -106,6 +107,7 @@ def build_new_cluster_state(state: ClusterState, cluster_id: str, withdrawn: Col
 
     The sequence number jumps ahead by SEQ_LEAP, so that old results and launch requests are never taken for new ones.
     """
+    state = StateMachine().migrate(state)
     new_state = state.model_copy(update={"voters": (), "roles": {}, "admin_token": None, "answered": {}})
     for number, node in enumerate((*state.members, *state.invitations, *state.view_tokens), 1):
         envelope = CommandEnvelope(client=CLIENT, sequence=number, at=new_state.now, body=RemoveMember(node=node))
@@ -170,7 +172,6 @@ def _write_initial_state_log(folder: NodeFolder, snapshot: bytes) -> None:
     log = DurableLog(DiskFolder(staged))
     log.recover()
     try:
-        log.bump_required_schema(read_snapshot_schema(snapshot))
         while log.last < SNAPSHOTS:
             log.append([EMPTY_RECORD])
             log.compact(snapshot)

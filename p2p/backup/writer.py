@@ -16,8 +16,7 @@ from managers.essentials import describe_missing, essential_nets, retained_nets
 from managers.machine.node_folder import NodeFolder
 from managers.rental.spending_history import copy_spending_if_newer
 from managers.state.cluster_state import ClusterState
-from managers.state.schema_header import SchemaTooNewError
-from managers.state.state_machine import StateMachine
+from managers.state.state_machine import SchemaTooNewError, StateMachine
 from p2p.backup.contents import LAYOUT, DataFile, list_backup_subfolders, list_files, select_newest_shards
 from p2p.backup.header import HEADER, STATE, BackupHeader, read_backup_header
 from p2p.backup.mount_check import describe_unmounted_drive, record_mount_point

@@ -1,4 +1,4 @@
-"""ClusterLookup: the games, nets and state schema of the cluster that a command addresses, running or stopped."""
+"""ClusterLookup: the games and nets of the cluster that a command addresses, running or stopped."""
 
 import json
 import os
@@ -6,15 +6,12 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-import typer
-
 from managers.machine.node_folder import NodeFolder
 from managers.promotion.net_resolver import UnknownNetError, bundled_net_name, resolve_net, split_player
 from managers.report.learning.listings import MODELS_MAX, list_model_rows
 from managers.report.learning.records import ModelRow
 from managers.runtime.live_settings import resolve_settings
 from managers.state.cluster_state import ClusterState
-from managers.state.schema import SCHEMA_NEWEST
 from p2p.api.schemas.responses import ModelsResponse
 from p2p.cli.shared_options import resolve_game
 from p2p.cli.target_node import NodeTarget, call_node, parse_response
@@ -22,7 +19,7 @@ from p2p.client.nets import NetClient, build_models_path
 from p2p.membership.repair.stored_state import read_stopped_node_state
 from p2p.transport.client.errors import NodeNotRunningError
 from ringrift_core.config.schema import Settings
-from ringrift_core.errors import InvalidArgumentError, RingriftError, StorageError
+from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import BUILT_IN_PLAYERS, NAMED_PLAYER, expert_net_path, normalize_player_name
 from ringrift_core.registry import ModelRegistry
@@ -62,22 +59,6 @@ class ClusterLookup:
         if self._status is not None:
             games.update(self._status.get("champions", ()))
         return tuple(sorted(games))
-
-    @cached_property
-    def schema(self) -> int:
-        """The cluster's state schema.
-
-        If it cannot be read, this warns and assumes schema 1, whose files every release reads.
-        """
-        try:
-            if self._status is not None and self._status.get("cluster_id"):
-                return int(self._status.get("schema_version", 1))
-            if self._state.members or self._state.learners:  # a restored cluster has no members yet
-                return self._state.schema_version
-        except (RingriftError, OSError) as error:
-            typer.echo(f"warning: assuming that the cluster's upgrade is not finalized: {error}", err=True)
-            return 1
-        return self._settings.node.initial_schema or SCHEMA_NEWEST
 
     def choose_game(self, game: str | None, board_type: str | None = None, num_players: int | None = None) -> ConfigKey:
         """Return the game that the options name, filling in missing options from the cluster's games.

@@ -25,7 +25,7 @@ HELP_PANELS = {
     "ringrift": {
         "Commands that most people need": tuple(MAIN_COMMANDS),
         "Commands to monitor a cluster": ("jobs", "curves", "events", "incidents", "probe", "notify"),
-        "Commands to manage a cluster": ("up", "nodes", "promote", "tokens", "voters", "upgrade"),
+        "Commands to manage a cluster": ("up", "nodes", "promote", "tokens", "voters"),
         "Commands to maintain a node": ("guard", "restore", "sync", "daemons", "old-names"),
         "Commands to train by hand": ("experiment", "selfplay", "train", "net", "shards"),
         "Commands to compare players": ("match", "gauntlet", "tournament", "curve", "gate", "results", "show"),
@@ -44,7 +44,7 @@ HELP_PANELS = {
             "probe",
             "notify",
         ),
-        "Commands to manage the cluster": ("config", "nodes", "tokens", "voters", "upgrade"),
+        "Commands to manage the cluster": ("config", "nodes", "tokens", "voters"),
     },
 }
 

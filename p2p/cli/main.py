@@ -102,8 +102,8 @@ def play(
                 "Players in seat order: human, random, greedy, beginner, casual, heuristic, expert (a net that "
                 "comes with RingRift) or the path of a net; heuristic:64 and PATH:64 search with 64 simulations, "
                 "PATH:2s for two seconds, PATH:0 uses the policy without search. level:beginner, level:novice, "
-                "level:intermediate and level:advanced are easier versions of expert-v1, the expert of 0.3.0. "
-                "expert-v2 to expert-v4 are those of 0.4.0 to 0.6.0; unlike expert, these four never change. "
+                "level:intermediate and level:advanced are easier versions of expert-v1. "
+                "Unlike expert, expert-v1 to expert-v4 never change. "
                 "Unspecified seats play as random. Search options go last: expert:64:search=1, PATH:64:c_puct=0.8."
             ),
             show_default="you against beginner",
@@ -202,12 +202,13 @@ EvaluatorOption = Annotated[
     str, typer.Option(help="Position evaluator: heuristic, random, expert, expert-v1 to expert-v4, or a net (.pth).")
 ]
 SelfplaySimsOption = Annotated[
-    int, typer.Option(min=0, help="Simulations per full search; 0 uses the policy without search.")
+    int | None,
+    typer.Option(min=0, help="Simulations per full search; 0: no search (default: 64 for a trained net, else 16)."),
 ]
 SelfplaySearchOption = Annotated[
-    int, typer.Option(min=1, max=2, help="Search version of nets; 2 is slower, and sees wins within a turn.")
+    int | None,
+    typer.Option(min=1, max=2, help="Search version of nets (default: 2 for a trained net, 1 for a young one)."),
 ]
-FindWinsOption = Annotated[bool, typer.Option(help="Accepted and ignored; use --search 2.")]
 
 
 @app.command()
@@ -217,19 +218,18 @@ def selfplay(
     num_players: PlayersOption = None,
     games: Annotated[int, typer.Option(min=0, help="Games to play; 0 plays until you stop it with Ctrl-C.")] = 1000,
     model: EvaluatorOption = "heuristic",
-    sims: SelfplaySimsOption = 16,
+    sims: SelfplaySimsOption = None,
     out: Annotated[Path, typer.Option(help="Folder of the shards.")] = Path("data/shards"),
     seed: Annotated[int | None, typer.Option(min=0, help="Seed of the run (default: a new one).")] = None,
     full_share: Annotated[
         float | None,
-        typer.Option(help="Share of decisions with a full search (default: 0.3 from 32 simulations, else 1)."),
+        typer.Option(help="Share of decisions with a full search (default: 1, or 0.3 with --sims 32 or more)."),
     ] = None,
     cheap_sims: Annotated[
         int | None, typer.Option(min=0, help="Simulations per fast search (default: a quarter of --sims).")
     ] = None,
     opening_max: Annotated[int, typer.Option(min=0, help="Each game starts with 0 to this many random decisions.")] = 6,
-    search: SelfplaySearchOption = 1,
-    find_wins: FindWinsOption = False,
+    search: SelfplaySearchOption = None,
     opponent: Annotated[
         list[str] | None, typer.Option(help="MODEL=SHARE: play this share of the games against MODEL (repeatable).")
     ] = None,
@@ -251,8 +251,6 @@ def selfplay(
     """Play selfplay games and write them to shards."""
     from ringrift_core.commands.selfplay import run_selfplay_command
 
-    if find_wins:
-        typer.echo("warning: --find-wins is ignored; --search 2 finds the wins within a turn", err=True)
     compile_kernels()
     options = {
         "game": resolve_game(game, board_type, num_players),
@@ -413,7 +411,7 @@ def net_new(
         ),
     ] = None,
     net_version: Annotated[
-        int | None, typer.Option(min=1, max=NET_VERSION, help="Net version (default: that of --from, otherwise 1).")
+        int | None, typer.Option(min=1, max=NET_VERSION, help="Net version (default: the newest).")
     ] = None,
 ) -> None:
     """Create a net with random weights, or one that starts from the weights of another net."""
@@ -439,7 +437,7 @@ def net_export(
     source: Annotated[
         Path | None,
         typer.Option(
-            "--from", metavar="NET", help="A checkpoint, expert, or expert-v1 to expert-v4 (default: expert-v2)."
+            "--from", metavar="NET", help="A checkpoint, expert, or expert-v1 to expert-v4 (default: expert)."
         ),
     ] = None,
     game: GameOption = None,

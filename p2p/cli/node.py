@@ -17,7 +17,6 @@ from p2p.cli.node_commands.models import models
 from p2p.cli.node_commands.nodes import nodes
 from p2p.cli.node_commands.notify import notify
 from p2p.cli.node_commands.rent import rent
-from p2p.cli.node_commands.schema_upgrade import upgrade
 from p2p.cli.node_commands.status import probe, status
 from p2p.cli.node_commands.tokens import tokens
 from p2p.cli.node_commands.up import up
@@ -44,7 +43,6 @@ app.add_typer(models, name="models")
 app.add_typer(nodes, name="nodes")
 app.add_typer(notify, name="notify")
 app.add_typer(tokens, name="tokens")
-app.add_typer(upgrade, name="upgrade")
 app.add_typer(voters, name="voters")
 
 

@@ -54,7 +54,7 @@ def _fetch_node_health(node_id: str) -> NodeHealth:
 
 
 def _health_from_gossip(row: NodeRow) -> NodeHealth:
-    """Return the health of another node, from gossip. Nodes of version 0.1.0 report only that they are alive."""
+    """Return the health of another node, from gossip. Without gossip, it is known only to be alive."""
     node = row.node_id
     if not row.alive:
         reasons = ("not alive", row.unfit) if row.unfit else ("not alive",)

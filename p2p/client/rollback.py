@@ -10,14 +10,11 @@ from collections.abc import Mapping
 from dataclasses import asdict
 
 from managers.promotion.records import RollbackResult
-from p2p.api.schemas.cluster_settings import ConfigResponse
 from p2p.api.schemas.responses import RollbackBaselineResponse, ShouldRollbackResponse
 from p2p.api.schemas.rollbacks import RollbacksResponse
 from p2p.client.attached import node_on_this_thread
 from p2p.client.node_http import node_http
 from p2p.transport.client.errors import NodeRefusal
-from ringrift_core.config.settings_sections import RollbackSettings
-from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry, RollbackEvent, RollbackThresholds
 
@@ -44,8 +41,6 @@ class RollbackManager:
             return pipeline.rollback.should_rollback(key, self._thresholds)
         query = {} if self._thresholds is None else asdict(self._thresholds)
         response = node_http().get(f"{ROUTE}/{key}", ShouldRollbackResponse, query)
-        if query and response.thresholds is None:
-            _require_same_thresholds(query)
         return response.should_rollback, response.reason
 
     def rollback_model(
@@ -77,16 +72,3 @@ class RollbackManager:
         """Record metrics of the production net at the time of its promotion. `elo` counts on every node."""
         key = str(ConfigKey.parse(model_id))
         node_http().post(f"{ROUTE}/{key}/baseline", RollbackBaselineResponse, {"metrics": dict(metrics)})
-
-
-def _require_same_thresholds(thresholds: Mapping[str, float]) -> None:
-    """Raise InvalidArgumentError if the node's thresholds differ. Nodes of earlier releases apply only their own."""
-    section = node_http().get("/config", ConfigResponse).settings["rollback"]
-    settings = RollbackSettings.model_validate(section, extra="ignore")
-    for name, value in thresholds.items():
-        node_value = getattr(settings, name)
-        if node_value != value:
-            raise InvalidArgumentError(
-                f"the threshold {name} is {value:g}, but the node uses {node_value:g}; set "
-                f"rollback.{name} on the node, or upgrade it"
-            )

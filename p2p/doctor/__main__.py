@@ -85,7 +85,6 @@ def probe_data_folder(root: Path, *, held: bool) -> DataFolderFacts:
             }
             out_of_bounds = {**checks.find_implausible_outcomes(state), **checks.find_implausible_records(state)}
             facts = facts.model_copy(update={"records": records, "damaged": damaged, "untrue": out_of_bounds})
-            facts = facts.model_copy(update={"schema_version": state.schema_version if state.seq else None})
         except (StorageError, OSError) as error:
             facts = facts.model_copy(update={"log_trouble": str(error)})
 

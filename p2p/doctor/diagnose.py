@@ -113,6 +113,5 @@ def run_checks(facts: DoctorFacts) -> tuple[Condition, ...]:
         *(node_checks.check_token(token, facts.listening) for token in facts.tokens),
         node_checks.check_tls(facts.listening),
         node_checks.check_running_node(facts.running),
-        *node_checks.report_unfinalized_upgrade(facts.running, facts.folder),
         *node_checks.check_peers(facts.peers, "" if facts.running is None else facts.running.cluster),
     )

@@ -140,7 +140,6 @@ class RunningNodeFacts(FactModel):
     waits: str = ""  # what the node is waiting for, if it has not joined a cluster yet
     gpus: dict[str, tuple[str, ...]] = {}  # a line per GPU, by node; other nodes only if this one leads
     gpu_conditions: tuple[str, ...] = ()
-    upgrade: str = ""  # the next step of an upgrade that is not finalized
     settings_conflicts: dict[str, str] = {}  # maps the description of each conflict to its remedy
     trouble: str = ""  # why it is not responding
 
@@ -151,7 +150,6 @@ class DataFolderFacts(FactModel):
     used: bool  # whether a node has run there
     held: bool = False  # whether a process uses it now
     records: int | None = None  # length of the log; None if it was not read
-    schema_version: int | None = None  # None if there is no stored state or it was not read
     log_trouble: str = ""  # why the log cannot be read
     damaged: tuple[str, ...] = ()  # damaged snapshots
     untrue: dict[str, str] = {}  # out-of-bounds values that members have written, by member

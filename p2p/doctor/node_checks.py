@@ -4,7 +4,6 @@ from collections.abc import Sequence
 
 from managers.runtime.condition import Condition, Severity, sort_by_severity
 from managers.state.records.members import member_removal_advice
-from managers.state.schema import FINALIZE_COMMAND, SCHEMA_NEWEST
 from p2p.auth.expiry_warnings import format_utc_time
 from p2p.auth.private_files import EXPOSED_ADVICE
 from p2p.doctor.check_result import fail, ok, warn
@@ -132,16 +131,6 @@ def check_running_node(facts: RunningNodeFacts | None) -> Condition:
     if facts.reasons:
         return warn("node", f"{name} is running, but reports: {'; '.join(facts.reasons)}", "see logs/coordination.log")
     return ok("node", f"{name} is healthy")
-
-
-def report_unfinalized_upgrade(running: RunningNodeFacts | None, folder: DataFolderFacts) -> list[Condition]:
-    """A reminder while an upgrade is not finalized, which is a valid state to stay in."""
-    if running is not None and running.upgrade:
-        return [ok("upgrade", running.upgrade)]
-    if folder.schema_version is not None and folder.schema_version < SCHEMA_NEWEST:
-        text = f"state schema {folder.schema_version}; once all nodes run this release, run `{FINALIZE_COMMAND}`"
-        return [ok("upgrade", text)]
-    return []
 
 
 def check_state_log(facts: DataFolderFacts) -> Condition:

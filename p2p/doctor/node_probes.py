@@ -17,7 +17,6 @@ from managers.report.diagnostics.gpu_problems import describe_gpu
 from managers.report.status_lists import FINDING_KINDS
 from managers.report.status_records import NodeStatus
 from managers.runtime.condition import ConditionType
-from managers.state.schema import SCHEMA_NEWEST
 from p2p.auth.expiry_warnings import check_certificate_expiry
 from p2p.auth.private_files import can_remove_group_access, is_exposed_to_others
 from p2p.auth.secret_reloader import SecretReloader
@@ -80,7 +79,6 @@ def probe_running_node(folder: Path) -> tuple[RunningNodeFacts, float | None]:
             "reasons": tuple(reasons),
             "cluster": str(status.get("cluster_id") or ""),
             "waits": str(status.get("waits_for") or ""),
-            "upgrade": _describe_upgrade(folder, status.get("schema_version")),
             "settings_conflicts": {
                 str(finding.get("text")): str(finding.get("advice"))
                 for finding in _list_or_empty(status.get("findings"))
@@ -91,15 +89,6 @@ def probe_running_node(folder: Path) -> tuple[RunningNodeFacts, float | None]:
     )
     ahead_s = status.get("clock_apart_s")
     return facts, float(ahead_s) if isinstance(ahead_s, int | float) else None
-
-
-def _describe_upgrade(folder: Path, schema_version: object) -> str:
-    if not isinstance(schema_version, int) or schema_version >= SCHEMA_NEWEST:
-        return ""
-    try:
-        return str(_parse_json_object(fetch_blocking(folder, "GET", "/upgrade")).get("text", ""))
-    except RingriftError as error:
-        return f"not finalized, and its status is not available: {error}"
 
 
 def extract_gpu_facts(status: Mapping[str, object]) -> Mapping[str, object]:

@@ -7,16 +7,22 @@ from collections.abc import Callable, Sequence
 from email.utils import parsedate_to_datetime
 
 import aiohttp
-from pydantic import ValidationError
+from pydantic import TypeAdapter, ValidationError
 
 from managers.state.printable_line import one_line
+from managers.state.records.settings import SettingValues
+from p2p.api.schemas.cluster_settings import ConfigResponse
 from p2p.doctor.facts import PeerFacts
 from p2p.membership.join.bootstrap import NodeInfo
-from p2p.node.settings_conflicts import parse_config_response
 from p2p.transport.client.errors import describe_connect_error, parse_error_body
 from p2p.transport.client.http_client import HttpClient
 from p2p.transport.path_mtu import PathMtuProbe
-from ringrift_core.config.settings_patch import Values, describe_differences, find_overridden_values
+from ringrift_core.config.settings_patch import (
+    Values,
+    describe_differences,
+    find_overridden_values,
+    flatten_cluster_values,
+)
 
 CONCURRENT_MAX = 16  # peers that are probed at once
 PEERS_MAX = 256
@@ -128,7 +134,8 @@ async def diff_settings_with_peer(http: HttpClient, address: str, token: str | N
     try:
         async with await http.send_streaming("GET", address, "/config", limits=LIMITS, headers=headers) as response:
             content = await _read_body(response)
-        in_force = parse_config_response(content).with_defaults
+        config = ConfigResponse.model_validate_json(content, extra="ignore")
+        in_force = TypeAdapter(SettingValues).validate_python(flatten_cluster_values(config.settings))
     except TimeoutError:
         raise
     except aiohttp.ClientError, OSError, ValidationError:

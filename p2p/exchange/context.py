@@ -12,8 +12,8 @@ from managers.files.shard_table import ShardTable
 from managers.local_node import LocalNode
 from managers.state.cluster_state import ClusterState, is_large_cluster
 from managers.state.records.members import LEADER
+from p2p.exchange.audits.audit_policy import AuditPolicy
 from p2p.exchange.audits.blocklist import GuestGameBlocklist
-from p2p.exchange.audits.policy_sync import AuditPolicySync
 from p2p.exchange.file_catalogue import FileCatalogue
 from p2p.exchange.peer_manifests import PeerManifestCache
 from p2p.exchange.replication.placement import LiveNodes
@@ -43,7 +43,7 @@ class FileExchangeContext:
         self.calls = calls
         self.table = ShardTable(node.folder, monotonic, lambda job: job in node.state.jobs.finished)
         self.withdrawn = GuestGameBlocklist(node)
-        self.policy = AuditPolicySync(node, calls, self.withdrawn)
+        self.policy = AuditPolicy(node, self.withdrawn)
         self.catalogue = FileCatalogue(
             node.folder, self.table, monotonic, lambda: not self.policy.is_audited_guest(node.name)
         )
@@ -54,7 +54,6 @@ class FileExchangeContext:
             self._is_guest,
             node.membership.peer_files_digest,
             lambda: champion_digests(node.state),
-            self.withdrawn.merge,
         )
         self.speed = UploadSpeedMeter()
         self.plans = RelayChainPlanner(node.name, calls, lambda: node.state, self.speed)
@@ -71,9 +70,8 @@ class FileExchangeContext:
         silent = node.silent_nodes
         others = (member.node for member in members.values() if member.node not in silent)
         nodes = frozenset(others) | {node.name}
-        # Nodes that gossip a digest of their files run an older release, and copy as in a small cluster.
         is_large = is_large_cluster(node.state)
-        on_ring = (name for name in nodes if not node.membership.peer_files_digest(name)) if is_large else ()
+        on_ring = nodes if is_large else ()
         live_members = [members[name] for name in nodes if name in members]
         return LiveNodes(
             node.name,
@@ -173,7 +171,7 @@ class FileExchangeContext:
         for node in nodes:
             try:
                 await self.calls.request(node, "POST", path, body, timeout_s=timeout_s, bytes_max=RESPONSE_BYTES_MAX)
-            except CallError as error:  # this includes older releases, which lack the route
+            except CallError as error:
                 logger.info("%s did not copy %s: %s", node, what, error)
             else:
                 return True

@@ -73,7 +73,6 @@ class ManifestPage(BasePeerMessage):
     gone: Annotated[tuple[Digest, ...], Field(max_length=PAGE_MAX)] = ()
     champions: dict[Game, Digest] = Field(default_factory=dict)  # installed there and verified, by configuration
     awaited: dict[str, PendingNetDownload] = Field(default_factory=dict)  # champions that are not installed there yet
-    withdrawn: Withdrawals = Field(default_factory=dict)  # by guest
     receipts: dict[Digest, NetDownloadReceipt] = Field(  # how the `champions` were downloaded; sent only on request
         default_factory=dict, max_length=CHAMPIONS_MAX, exclude_if=lambda receipts: not receipts
     )

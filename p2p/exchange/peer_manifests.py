@@ -20,7 +20,7 @@ from pydantic import ValidationError
 
 from managers.cluster.download_reports import PendingNetDownload, Receipts
 from managers.files.file_ref import FileKind, FileRef
-from p2p.exchange.manifests import PAGE_MAX, GuestWithdrawal, ManifestPage, compute_root_digest
+from p2p.exchange.manifests import PAGE_MAX, ManifestPage, compute_root_digest
 from p2p.transport.client.signed_calls import CallError, SignedClient
 
 REQUEST_S = 10.0  # timeout for one page
@@ -91,16 +91,13 @@ class PeerManifestCache:
         is_guest: Callable[[str], bool],
         digest_of: Callable[[str], str] = lambda _: "",
         champions: Callable[[], Mapping[str, str]] = dict,
-        on_withdrawn: Callable[[Mapping[str, GuestWithdrawal]], None] = lambda _withdrawn: None,
     ) -> None:
         """Create an empty cache.
 
         `others` gives the nodes that are alive, without this one. `digest_of` gives a digest that changes with the
         files of a node, from gossip; "" if there is none. `champions` gives the champions that every node should
-        install, by configuration. `on_withdrawn` gets what nodes that are not guests report of withdrawals; it may
-        block on the disk.
+        install, by configuration.
         """
-        self._on_withdrawn = on_withdrawn
         self._calls = calls
         self._others = others
         self._is_guest = is_guest
@@ -322,10 +319,7 @@ class PeerManifestCache:
 
     async def _fetch_page(self, node: str, path: str) -> ManifestPage:
         content = await self._calls.request(node, "GET", path, timeout_s=REQUEST_S, bytes_max=PAGE_BYTES_MAX)
-        page = await asyncio.to_thread(ManifestPage.model_validate_json, content)
-        if page.withdrawn and not self._is_guest(node):
-            await asyncio.to_thread(self._on_withdrawn, page.withdrawn)
-        return page
+        return await asyncio.to_thread(ManifestPage.model_validate_json, content)
 
     def _limits_for_node(self, node: str) -> ManifestLimits:
         return GUEST_LIMITS if self._is_guest(node) else OWN_NODE_LIMITS

@@ -73,7 +73,7 @@ class PeerFileExchange(FileExchangeContext):
 
         self.replicators = self.shards, self.models  # the services whose passes users can request
         shards = self.shards, self.new_shards, self.merger, ShardRetention(self)
-        guests = self.policy, self.replicator, self.audits
+        guests = self.replicator, self.audits
         others = self.models, NetRetention(node), self.parts, self.handover, self.runs, self.reader
         self.services = tuple(part.service for part in (*shards, *guests, *others, self.shared_runs, self.network))
 
@@ -84,7 +84,6 @@ class PeerFileExchange(FileExchangeContext):
             self.catalogue,
             lambda: self.node.installer.installed,
             self.awaited_champions,
-            lambda: self.withdrawn.known,
             self.fetcher.incoming,
             self.speed,
             self._champion_receipts,
@@ -133,7 +132,7 @@ class PeerFileExchange(FileExchangeContext):
     @property
     def conditions(self) -> Iterator[Condition]:
         """What is wrong with the verification of games, and with shared runs."""
-        for part in (self.policy, self.audits, self._source, self.shared_runs, self.network):
+        for part in (self.audits, self._source, self.shared_runs, self.network):
             yield from part.conditions
 
     @property

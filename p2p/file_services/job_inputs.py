@@ -155,7 +155,6 @@ class JobInputFetcher:
 
     async def _find_shard_holders(self, game: str, job_id: str = "") -> Holders:
         """Return the shards of other nodes that a training may read, by digest."""
-        await self._files.policy.poll_leader()
         alive = self._files.live_nodes()
         others = alive.nodes - alive.audited - {alive.me}
         await self._refresh_manifests(others)

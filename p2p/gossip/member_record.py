@@ -1,7 +1,6 @@
 """Member records: a node describes itself and signs the record. Others pass it on unchanged, so they cannot forge it.
 
-A record on the wire is a signature and a msgpack array. Later versions may append fields to the array; older nodes
-ignore them and still pass them on.
+A record on the wire is a signature and a msgpack array.
 """
 
 from collections.abc import Callable
@@ -20,9 +19,9 @@ ADDRESSES_MAX = 8
 ADDRESS_BYTES_MAX = 261  # a host name and a port
 CODE_BYTES_MAX = 24  # size limit of `NodeMetadata.cause`
 DIGEST_BYTES_MAX = 32
-NUMBER_MAX = (1 << 62) - 1  # must not be lowered, because members of other releases pass on what they accept
+NUMBER_MAX = (1 << 62) - 1
 FIELDS = 14
-RESERVED = (False, 0, 0)  # fields that no version reads; older nodes refuse a record without them
+RESERVED = (False, 0, 0)  # unused fields
 
 type Sign = Callable[[bytes], bytes]
 type Verify = Callable[[str, bytes, bytes], bool]  # node, content, signature

@@ -20,7 +20,7 @@ from managers.state.records.base import Name, StateRecord, Text
 from managers.state.records.members import Member
 from managers.state.records.tokens import GUEST_NAME, GuestInvitation
 from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
-from p2p.transport.client.signed_calls import CallError, CallRefusedError, UnverifiedAddressError
+from p2p.transport.client.signed_calls import CallError, UnverifiedAddressError
 from p2p.transport.server.error_responses import RequestError
 
 if TYPE_CHECKING:  # CLI commands import this file's records, and must start quickly
@@ -231,12 +231,7 @@ class MemberAdmin:
         try:
             content = await self._post_once_proven(node, request.model_dump_json().encode())
         except CallError as error:
-            if not isinstance(error, CallRefusedError) or error.code != "not_found":
-                raise RequestError(f"{error}; run this on that machine: {local_command}", 503) from None
-            if request.paused:
-                text = f"{node} runs an earlier version, which cannot pause: drain it instead"
-                raise RequestError(text, 409) from None
-            return MemberActionProgress(node=node, done=True, text=f"{node} is accepting jobs again")
+            raise RequestError(f"{error}; run this on that machine: {local_command}", 503) from None
         return MemberActionProgress.model_validate_json(content)
 
     async def _post_once_proven(self, node: str, body: bytes) -> bytes:

@@ -230,10 +230,7 @@ class ClusterLink:
         voters = () if state is None else state.voters
         contacts = (*voters, *self._learned_addresses)
         copy_path = None if self.basics.is_guest else self.basics.folder.state_copy
-        schema = self.basics.last_schema if state is None else state.schema_version
-        return NonVoterConsensus(
-            StateMachine(), self.calls, contacts, self._node.node_id, RNG.random, copy=copy_path, schema_min=schema
-        )
+        return NonVoterConsensus(StateMachine(), self.calls, contacts, self._node.node_id, RNG.random, copy=copy_path)
 
     def _create_raft_consensus(
         self, cluster_id: str, voters: tuple[str, ...], base: tuple[int, Callable[[], bytes]] | None = None

@@ -52,7 +52,6 @@ class NodeStartupContext:
     tls: ssl.SSLContext | None = None  # for calls to other nodes over https; None: plain HTTP
     is_guest: bool = False  # invited with a token of its own: it needs no admission, and never votes
     pins: Mapping[str, str] | None = None  # public keys by node, if its token had them (p2p/transport/tls/key_pins.py)
-    last_schema: int = 1  # the state schema of its cluster in its last run
 
 
 @asynccontextmanager

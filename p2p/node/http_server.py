@@ -18,7 +18,7 @@ from managers.serving.play_process import create_play_client
 from managers.state.state_machine import StateMachine
 from p2p.api.admin import pipeline_triggers
 from p2p.api.admin.champions import distribute_champion_handlers, promote_rollback_handlers
-from p2p.api.admin.cluster_settings import SettingsApi, settings_old_leader_errors
+from p2p.api.admin.cluster_settings import SettingsApi
 from p2p.api.admin.daemons import daemon_handlers
 from p2p.api.admin.experiments import ExperimentsApi
 from p2p.api.admin.members import member_admin_handlers, with_local_self_pause
@@ -26,7 +26,6 @@ from p2p.api.admin.nets import NetsApi
 from p2p.api.admin.notifications import notify_test_handlers
 from p2p.api.admin.path_translator import NetPathTranslator
 from p2p.api.admin.run_control import halt_handlers
-from p2p.api.admin.schema_upgrade import schema_upgrade_handlers, schema_version_handlers, upgrade_old_leader_errors
 from p2p.api.admin.tokens import access_token_handlers
 from p2p.api.admin.uploads import UploadsApi
 from p2p.api.auth_middleware import AuthDependencies
@@ -69,7 +68,6 @@ from p2p.auth.access_tokens import ClusterTokenVerifier
 from p2p.auth.expiry_warnings import check_token_expiry
 from p2p.auth.member_keys import MemberKeys
 from p2p.auth.request_signatures import RequestVerifier
-from p2p.auth.schema_fence import OutdatedNodeFence
 from p2p.client.attached import attach, detach
 from p2p.consensus.nonvoter.watch_feed import WatchFeed
 from p2p.file_services.log_shipper import LogShipper
@@ -189,24 +187,18 @@ class NodeHttpServer:
         verifier = None
         if cluster_id:
             verifier = RequestVerifier(cluster_id, local.name, keys, since=floor, on_accept=floor.record_accepted)
-        fence = OutdatedNodeFence(lambda: local.state.schema_version, self.node.upgrade.record_node_schema)
         return self._access.build_auth_context(
             wall_clock,
             time.monotonic,
             verifier=verifier,
             epoch=lambda: local.state.epoch,
             cluster=self._tokens,
-            fence=fence,
         )
 
     def build_handlers(self, auth: AuthDependencies, metrics: RequestMetrics) -> Handlers:
         """Build the handlers of all routes. Requests that only the leader can handle are forwarded to it."""
         handlers = {**self._user_handlers(auth, metrics), **self._peer_handlers()}
-        translations = {
-            **NetPathTranslator(self._facade, self.node.exchange.catalogue).translations_by_route,
-            **upgrade_old_leader_errors(self.node.upgrade),
-            **settings_old_leader_errors(self._facade),
-        }
+        translations = NetPathTranslator(self._facade, self.node.exchange.catalogue).translations_by_route
         forwarding_handlers = add_leader_forwarding(handlers, self._forwarder, translations)
         return with_local_self_pause(forwarding_handlers, self.node.lifecycle)
 
@@ -249,9 +241,6 @@ class NodeHttpServer:
             **games.handlers,
             **LessonsReviewsApi(self.play, games).handlers,
             **member_admin_handlers(node.member_admin, node.lifecycle),
-            **schema_upgrade_handlers(
-                node.upgrade, self._forwarder.wrap_handler, node.settings_sync.push_local_settings
-            ),
             **pipeline_triggers.file_sync_handlers(node.exchange),
             **build_rental_handlers(node.renting, queries),
             **login_session_handlers(auth, secrets.token_bytes),
@@ -273,7 +262,6 @@ class NodeHttpServer:
                 self._facade, node.voters, self._feed, wall_clock, exchange.policy.may_report_game_count
             ),
             **heartbeat_handlers(self._facade, Clocks(wall_clock, time.monotonic)),
-            **schema_version_handlers(),
             **notification_sync_handlers(self.incidents.notifier),
             **self._spending.handlers,
             **gossip_handlers(node.gossip, node.event_broadcast),

@@ -21,7 +21,6 @@ from managers.machine.resource_monitor import ResourceMonitor
 from managers.machine.state_manager import StateManager
 from managers.state.commands import Join
 from managers.state.records.members import NodeTrustOrigin
-from p2p.api.admin.schema_upgrade import schema_version_handlers
 from p2p.api.peer.joining import reachability_handlers
 from p2p.api.port_security import ListenerSecurity
 from p2p.api.probes import livez_readyz_handlers
@@ -184,7 +183,6 @@ async def join_or_found_cluster(arrival: JoinContext, note: Callable[[str], None
         handlers = {
             **service.build_http_handlers(),
             **reachability_handlers(arrival.key, dial_back),
-            **schema_version_handlers(),
             **livez_readyz_handlers(lambda: f"waiting {service.wait_reason}"),
         }
         auth = replace(auth, no_handler_message=lambda: f"this node has not joined; it waits {service.wait_reason}")

@@ -35,7 +35,6 @@ from managers.state.cluster_state import ClusterState
 from managers.state.ports import Launcher
 from managers.state.proposer import Clock, Proposer
 from managers.state.records.members import EXTERNAL_SYNC_LEADER, next_session
-from managers.state.schema import SCHEMA_NEWEST
 from managers.state.state_machine import StateMachine
 from p2p.auth.node_key import load_or_create_key
 from p2p.backup.external_sync import BackupScheduler
@@ -54,8 +53,7 @@ from p2p.membership.liveness.event_signing import EventSigner
 from p2p.membership.liveness.heartbeat_sender import Clocks, HeartbeatSender
 from p2p.membership.liveness.removal_detector import require_not_removed
 from p2p.membership.member_admin import MemberAdmin
-from p2p.membership.repair.stopped_node import GUEST_FACT, NAME_FACT, SCHEMA_FACT
-from p2p.membership.schema_upgrade import SchemaUpgrade
+from p2p.membership.repair.stopped_node import GUEST_FACT, NAME_FACT
 from p2p.membership.voters.demotion_detector import DemotionDetector
 from p2p.membership.voters.divergence import DivergenceChecker
 from p2p.membership.voters.monitor import VoterMonitor
@@ -144,7 +142,6 @@ async def open_data_folder(
         await require_no_running_clone(last_run_addresses(facts), key.text, prover, folder.root)
 
         pins = await asyncio.to_thread(load_pins, folder.root)
-        stored_schema = facts.get(SCHEMA_FACT)
         basics = data_folder.NodeStartupContext(
             settings,
             folder,
@@ -153,7 +150,6 @@ async def open_data_folder(
             tls,
             is_guest=bool(facts.get(GUEST_FACT)),
             pins=pins,
-            last_schema=stored_schema if isinstance(stored_schema, int) else 1,
         )
         yield basics, consensus_mode, str(facts.get(stored_membership.CLUSTER_ID_FACT) or "")
 
@@ -194,8 +190,7 @@ async def run_node_components(
         if isinstance(consensus.engine, LocalConsensus):
             founder = Proposer(consensus, f"{name}/{own_record.session}/FOUND", clock)
             new_id = link.cluster_id or secrets.token_hex(ID_BYTES)
-            schema = settings.node.initial_schema or SCHEMA_NEWEST
-            await stored_membership.load_or_create_cluster_id(consensus, basics.store, founder, folder, new_id, schema)
+            await stored_membership.load_or_create_cluster_id(consensus, basics.store, founder, folder, new_id)
         await basics.store.save_state({NAME_FACT: name, stored_membership.SESSION_FACT: session})
         node = Node(link, live_settings, NodeSession(own_record, clock, router), launcher, duty, paths)
         node.local.machine.pause.load(await basics.store.load_state())
@@ -249,14 +244,12 @@ class Node:
         self.addresses = OwnAddressMonitor(settings.node, basics.key.text, calls, local, save_addresses, link.relays)
         self.lifecycle = MemberLifecycle(link, pipeline, exchange, self._heartbeat, self.addresses)
         self.member_admin = MemberAdmin(local, self.voters, exchange, calls)
-        self.upgrade = SchemaUpgrade(local, calls)
         self._peers = exclude_own_addresses(settings.node.peers, own_address_aliases(settings.node))
         self.peer_watch = ForeignPeerMonitor(name, self._peers, local)
 
         # voters
         self._build_voter_parts()
         self._saved_contacts: tuple[NodeContact, ...] = ()
-        self._stored_schema = basics.last_schema
 
         # cluster-wide settings: what this start changes, and which local values differ
         self.settings_sync = _build_settings_sync(local, link, duty)
@@ -311,7 +304,6 @@ class Node:
             exchange.helper.on_job_report,
             exchange.new_shards.queue_reported_shard,
         ]
-        self.local.jobs.host.gauntlets.leader_lacks_schema = self.upgrade.leader_lacks_schema
 
     def _observe_state_time(self, before: ClusterState, after: ClusterState) -> None:
         self.local.observe_peer_time(after.now)
@@ -358,7 +350,7 @@ class Node:
         await every(VOTING_S, poll, timeout_s=VOTING_TIMEOUT_S, beat=beat)
 
     async def _save_contacts_loop(self, beat: Beat) -> None:
-        """Save what the next start needs: the contacts (the voters, or else the leader), schema and replay floor."""
+        """Save what the next start needs: the contacts (the voters, or else the leader) and the replay floor."""
 
         async def save() -> None:
             contacts = tuple(
@@ -370,9 +362,6 @@ class Node:
                     await asyncio.to_thread(save_pins, self.local.folder.root, keys)
                 await stored_membership.save_contacts(self.link.basics.store, contacts)
                 self._saved_contacts = contacts
-            if (schema := self.local.state.schema_version) != self._stored_schema:
-                await self.link.basics.store.save_state({SCHEMA_FACT: schema})
-                self._stored_schema = schema
             await self.replay_floor.save()
 
         async def poll() -> None:

@@ -197,7 +197,6 @@ async def _wait_for_stop(server: NodeHttpServer, limits: NodeRunOptions, stop: S
         stop.requested.wait() if limits.companion is None else limits.companion(node, stop, server.display),
         node.pipeline.supervisor.ended(),
         node.lifecycle.raise_when_removed(),
-        node.upgrade.raise_when_outdated(),
         raise_when_folder_lost(node.local.folder),
     ]
     if limits.champions is not None:
@@ -225,7 +224,7 @@ async def _wait_for_stop(server: NodeHttpServer, limits: NodeRunOptions, stop: S
 async def _request_final_tests(node: LocalNode, seconds_left: float) -> None:
     """Have the newest nets tested shortly before a timed run ends. Never returns, since that would stop the node."""
     await asyncio.sleep((1 - FINAL_TESTS_SHARE) * seconds_left)
-    while node.state.schema_version >= RequestFinalTests.SINCE and not node.state.is_guest(node.name):
+    while not node.state.is_guest(node.name):
         try:
             await node.write(RequestFinalTests())
             break

@@ -3,9 +3,6 @@
 The node stores the explicit values with which it last started (docs/formats/started-settings.md). Before it proposes a
 change, it also stores the revision that the change will get. After a crash, the history then shows whether the change
 was made, so it is neither lost nor repeated over a later `config set`.
-
-Values that are newer than the cluster's schema are neither proposed nor stored, so they count as new once the upgrade
-is finalized.
 """
 
 import asyncio
@@ -16,7 +13,7 @@ from typing import Literal
 
 from pydantic import ValidationError
 
-from managers.deciders.settings_changes import find_values_newer_than_schema, settings_patch_for_restart
+from managers.deciders.settings_changes import settings_patch_for_restart
 from managers.local_node import LocalNode
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.every import periodic_service
@@ -25,7 +22,6 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import ChangeSettings
 from managers.state.records.base import Count, StateRecord
 from managers.state.records.settings import ClusterSettings, SettingsChangeSource, SettingValues
-from managers.state.schema import FINALIZE_COMMAND
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.settings_catalog import format_yaml_value
 from ringrift_core.config.settings_patch import (
@@ -85,8 +81,6 @@ class SettingsSync:
         self.explicit = explicit
         self.ignored: Values | None = None  # explicit values that did not take effect; None: not decided yet
         self._omitted: Values = {}  # values of earlier starts that this one does not mention
-        self._deferred: Values = {}  # explicit values that were left out because the schema is too old for them
-        self._is_recorded = False  # whether this start has been recorded in started-settings.json
         self._problem = ""  # why the latest attempt failed; it is retried
         self._rejection = ""  # why the changes of this start were dropped
         self._lock = asyncio.Lock()
@@ -110,7 +104,6 @@ class SettingsSync:
         """Yield a condition for each way in which this start has not had the effect that its owner may expect."""
         yield from self._failure_conditions()
         yield from self._omitted_setting_conditions()
-        yield from self._deferred_setting_conditions()
 
     def start_notes(self) -> Iterator[str]:
         """Yield the conditions and conflicts that are known so far, for the terminal in which the node starts."""
@@ -138,20 +131,6 @@ class SettingsSync:
                 subject="omitted settings",
             )
 
-    def _deferred_setting_conditions(self) -> Iterator[Condition]:
-        settings = self._local.state.settings or ClusterSettings()
-        if waiting := find_differences(self._deferred, effective_values(settings.values)):
-            listed = ", ".join(f"{key} = {format_yaml_value(value)}" for key, value in waiting.items())
-            yield Condition(
-                type=ConditionType.SETTINGS_NOT_APPLIED,
-                reason="NotFinalized",
-                severity=Severity.INFO,
-                message=f"settings that the earlier release cannot use are left out for now: {listed}",
-                remedy=f"upgrade all nodes, then run `{FINALIZE_COMMAND}`; no further restart is needed",
-                node=self._local.name,
-                subject="newer settings",
-            )
-
     def _failure_conditions(self) -> Iterator[Condition]:
         """Yield a condition while a write is failing, or while dropped changes differ from the cluster's settings."""
         settings = self._local.state.settings or ClusterSettings()
@@ -177,30 +156,17 @@ class SettingsSync:
         async with self._lock:
             if not self._is_push_due():
                 return
-            deferred = self._find_deferred()
-            usable = {key: value for key, value in self.explicit.items() if key not in deferred}
             try:
-                if self._may_write and not await self._propose_local_changes(usable):
+                if self._may_write and not await self._propose_local_changes():
                     return
             except StorageError as error:
                 if str(error) != self._problem:
                     logger.warning("cannot apply the settings of this node to the cluster: %s; retrying", error)
                 self._problem = str(error)
                 return
-            self._is_recorded = True
             self._problem = ""
             if (settings := self._local.state.settings) is not None:
-                # After finalization only the deferred values are new: a change since the start is not a conflict.
-                new_keys = usable.keys() if self.ignored is None else self._deferred.keys() & usable.keys()
-                new_values = {key: value for key, value in usable.items() if key in new_keys}
-                overridden = find_overridden_values(new_values, effective_values(settings.values))
-                self.ignored = {**(self.ignored or {}), **overridden}
-            self._deferred = deferred
-            for condition in self._deferred_setting_conditions():
-                logger.warning("%s", condition.summary)
-
-    def _find_deferred(self) -> Values:
-        return find_values_newer_than_schema(self.explicit, self._local.state.schema_version)
+                self.ignored = find_overridden_values(self.explicit, effective_values(settings.values))
 
     def _wake_if_due(self) -> None:
         if self._is_push_due():
@@ -214,13 +180,11 @@ class SettingsSync:
         if member is None or member.session < local.session:
             return False  # a state without this session may be an outdated copy
         if self.ignored is not None:
-            return bool(self._deferred) and self._deferred != self._find_deferred()
-        if state.schema_version < ClusterSettings.SINCE:
-            return not self._is_recorded
+            return False
         return state.settings is not None or local.is_leader
 
-    async def _propose_local_changes(self, usable: Values) -> bool:
-        """Propose what the `usable` values change, and record the start. Return False if another change came first."""
+    async def _propose_local_changes(self) -> bool:
+        """Propose what the explicit values change, and record the start. Return False if another change came first."""
         local = self._local
         path = self._local.folder.started_settings
         try:
@@ -234,10 +198,10 @@ class SettingsSync:
 
         # Keep omitted values in the record, so that passing them again at a later start does not count as a change.
         self._omitted = {key: value for key, value in previous_values.items() if key not in self.explicit}
-        this_start = LastStartSettings(cluster_id=local.state.cluster_id, values={**previous_values, **usable})
+        this_start = LastStartSettings(cluster_id=local.state.cluster_id, values={**previous_values, **self.explicit})
 
         # Store the revision before proposing it, so that the history shows after a crash whether it was written.
-        if (command := self._build_change_command(previous_values, usable)) is not None:
+        if (command := self._build_change_command(previous_values, self.explicit)) is not None:
             pending = PendingSettingsChange(revision=command.expected + 1, values=this_start.values)
             stored = this_start.model_copy(update={"values": dict(previous_values), "pending": pending})
             await asyncio.to_thread(write_atomic, path, stored.model_dump_json().encode())
@@ -260,7 +224,7 @@ class SettingsSync:
         state = self._local.state
         name = self._local.name
         if state.settings is None:
-            if state.schema_version < ClusterSettings.SINCE or not self._local.is_leader:
+            if not self._local.is_leader:
                 return None
             return ChangeSettings(expected=0, values=dict(current), by=name, source=SettingsChangeSource.SEED)
 
@@ -285,7 +249,7 @@ def load_last_start_settings(path: Path) -> LastStartSettings | None:
     except FileNotFoundError:
         return None
     except (OSError, ValidationError) as error:
-        raise StorageError(f"{path} is damaged, unreadable or from a newer release") from error
+        raise StorageError(f"{path} is damaged or unreadable") from error
 
 
 def find_previous_values(

@@ -2,7 +2,7 @@
 
 from typing import Annotated
 
-from pydantic import ConfigDict, Field
+from pydantic import Field
 
 from managers.report.diagnostics.notification_planning import NotificationLog
 from managers.state.printable_line import Line
@@ -14,8 +14,6 @@ RECEIVERS_MAX = 32
 
 class SentNotificationLogs(StateRecord):
     """What has been sent to each of the receivers that a node is configured with, by the digest of its URL."""
-
-    model_config = ConfigDict(extra="ignore")  # later releases may add fields
 
     logs: Annotated[dict[Name, NotificationLog], Field(max_length=RECEIVERS_MAX)]
 

@@ -1,4 +1,4 @@
-"""Installs and upgrades the nodes of a cluster over SSH: one first, then groups, the leader last, with rollback.
+"""Installs and upgrades the nodes of a cluster over SSH.
 
-Open first: rolling_upgrade.py. On each machine `deploy/release.sh` does the work.
+Open first: cluster_upgrade.py. On each machine `deploy/release.sh` does the work.
 """

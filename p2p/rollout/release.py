@@ -1,4 +1,4 @@
-"""A release: this source as an archive, and the steps that upgrade a machine to it or roll it back."""
+"""A release: this source as an archive, and the steps that upgrade a machine to it."""
 
 import hashlib
 import logging
@@ -52,7 +52,7 @@ class ReleaseArchive:
 
 @dataclass(frozen=True, slots=True)
 class SshRolloutTarget:
-    """A machine on which a release is installed, started or rolled back."""
+    """A machine on which a release is installed and started."""
 
     host: SshHost
     release: ReleaseArchive
@@ -69,28 +69,30 @@ class SshRolloutTarget:
         if await run_as_root(self.host, f"[ -d {folder}/source ] && echo there || :") != "there":
             await run_as_root(self.host, UNPACK.format(folder=folder), self.release.archive)
         output = await self._run_release_script("install", limit_s=INSTALL_S)
-        for line in output.splitlines():
-            if line.startswith("warning: "):  # the installer's warnings, such as about an unusable GPU
-                logger.warning("%s: %s", self.name, line)
         return "no node yet" in output
 
-    async def query_leader(self) -> str:
-        """Return the leader's name according to this machine's node, or "" if no node is running."""
-        return await self._run_release_script("leader")
+    async def end_rental(self) -> None:
+        """End the rental of a node that runs another release, and wait until its machines are gone."""
+        await self._run_release_script("end-rental", limit_s=START_S)
+
+    async def stop_other_release(self) -> None:
+        """Stop the node, unless it already runs this release."""
+        await self._run_release_script("stop", limit_s=START_S)
 
     async def start_release(self, coordinator: str) -> None:
-        """Start the release, and wait until the node is healthy.
-
-        A new node joins the cluster at the address `coordinator`, or founds a cluster if that is empty.
-        """
+        """Start the release. A new node joins the cluster at `coordinator`, or founds one if that is empty."""
         await self._run_release_script("start", self.name, coordinator, limit_s=START_S)
 
-    async def roll_back(self) -> None:
-        """Return to the release that ran before `start_release`."""
-        await self._run_release_script("back", limit_s=START_S)
+    async def wait_until_healthy(self) -> None:
+        """Wait for the node, which needs a majority of the voters."""
+        await self._run_release_script("wait", limit_s=START_S)
 
     async def _run_release_script(self, *args: str, limit_s: int = 60) -> str:
         variables = {**self.secrets, "RINGRIFT_PROGRAMS": self.release.programs or f"{RELEASES}/{self.release.id}"}
         lines = [f"export {name}={shlex.quote(value)}" for name, value in variables.items()]
         script = shlex.join(["sh", f"{RELEASES}/{self.release.id}/source/deploy/release.sh", *args])
-        return await run_as_root(self.host, "sh -s", "\n".join([*lines, script, ""]).encode(), limit_s)
+        output = await run_as_root(self.host, "sh -s", "\n".join([*lines, script, ""]).encode(), limit_s)
+        for line in output.splitlines():
+            if line.startswith("warning: "):  # such as about an unusable GPU
+                logger.warning("%s: %s", self.name, line)
+        return output

@@ -41,7 +41,7 @@ DOWNLOAD_S = 300.0  # time limit for downloading one net
 STALL_S = 30.0  # a download fails after this long without data
 PLAYERS_BYTES_MAX = 1 << 20
 HINTS = {
-    404: "; it may be starting or running an earlier version of RingRift, or its champion has just changed",
+    404: "; it may be starting, or its champion has just changed",
     503: "; it has not received its champion's net yet",
 }
 CHECK_FOLDER = "Restore the folder, and check that this user can read it."
@@ -63,7 +63,7 @@ class ChampionUpdateError(StorageError):
 class ChampionListing:
     """The current champions of a source."""
 
-    cluster_id: str | None  # None: a plain folder, or a node of 0.3.0
+    cluster_id: str | None  # None: a plain folder
     digests: Mapping[str, str]  # by game; "": the file cannot be read, and `fetch` says why
     ratings: Mapping[str, PlayerRating] = field(default_factory=dict)  # by digest
     is_stale: bool = False  # the node is cut off from its cluster
@@ -95,7 +95,6 @@ class NodeChampionSource:
         """Request the node's current champions, and check that it plays by the same rules."""
         try:
             content = await self._http_get("/players", LIST_S, PLAYERS_BYTES_MAX)
-            # later releases may add fields
             response = ServedPlayersResponse.model_validate_json(content, extra="ignore")
         except ValidationError:
             raise ChampionUpdateError("it did not respond like a RingRift node", "Check the URL in --follow.") from None
@@ -239,6 +238,4 @@ def _read_stamp(path: Path) -> Stamp:
 
 
 def _extract_rating(champion: ServedPlayer) -> PlayerRating:
-    if champion.elo is not None and champion.vs_bundled is None:  # from a node before 0.5.0, which has no ladder
-        return PlayerRating(old_scale_elo=champion.elo)
     return PlayerRating.model_validate(dict(champion))

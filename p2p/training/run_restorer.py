@@ -75,7 +75,7 @@ class RunRestorer:
                         node, "GET", f"/cluster/runs/{job.id}", timeout_s=REQUEST_S, bytes_max=RESPONSE_BYTES_MAX
                     )
                     ref = RunCopyRef.model_validate_json(response)
-                except CallError, ValidationError:  # the node has no copy, is unreachable, or runs an older release
+                except CallError, ValidationError:  # the node has no copy, or is unreachable
                     return
             holders.setdefault(ref, []).append(node)
 

@@ -93,8 +93,6 @@ class MultiNodeRunCoordinator:
 
     async def _request_helpers_and_run(self, team: HelperTeam, pace: SoloTrainingTime) -> None:
         job = team.job
-        while self._node.state.schema_version < ReportSoloTrainingTime.SINCE:  # noqa: ASYNC110 - shown in /advice
-            await asyncio.sleep(CHECK_S)
         command = ReportSoloTrainingTime(job=job.id, fence=job.fence, pace=pace)
         result = await self._node.proposer(CLIENT).propose(command)
         if result.accepted:

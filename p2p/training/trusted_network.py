@@ -30,7 +30,7 @@ class TrustedAddressReporter:
         node = self._node
         address = await self._find_address()
         member = node.state.members.get(node.name)
-        if member is None or member.session != node.session or node.state.schema_version < ReportTrustedAddress.SINCE:
+        if member is None or member.session != node.session:
             return
         gpus = node.jobs.gpus.devices() if address else ()
         gpu_model = (gpus[0].name or "GPU") if gpus else ""

@@ -28,9 +28,9 @@ from p2p.transport.tls.contexts import RelayedCertVerifier
 # A node parks connections at this many of the cluster's own nodes. A guest also parks at this many rented machines.
 PARKED_AT = 3
 PARKED_EACH = 2  # connections parked at each relay; opening a new one takes two round trips
-TRIED_MAX = 8  # most relays that are tried, because some may be switched off or of an older version
+TRIED_MAX = 8  # most relays that are tried, because some may be switched off
 BUSY_S = 5.0  # the pause before a relay that is full or did not respond is tried again
-OLD_S = 60.0  # the pause before a relay of an older version is tried again
+REFUSED_S = 60.0  # the pause before a relay that has refused this node is tried again
 POLL_S = 2.0  # the time between two searches for a relay
 REQUEST_S = 5.0
 RANK_CHECK_S = 15.0  # how often to check that callers would still try the relay of a parked connection
@@ -189,6 +189,7 @@ class RelayClient:
                 return relay_server.detach_socket(response.connection.transport)
         except signed_calls.CallError as error:
             if not (isinstance(error, signed_calls.CallRefusedError) and error.code == relay_server.NOT_PARKED):
-                pause_s = OLD_S if isinstance(error, signed_calls.CallRefusedError) and error.status < 500 else BUSY_S
+                is_refused = isinstance(error, signed_calls.CallRefusedError) and error.status < 500
+                pause_s = REFUSED_S if is_refused else BUSY_S
                 self._refused[relay, lane] = asyncio.get_running_loop().time() + pause_s
             raise

@@ -8,8 +8,6 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from ringrift_core.commands.play import parse_agent_names
-from ringrift_core.errors import PreconditionError
-from ringrift_core.evaluation.matches.match_file import fits_v1_format
 from ringrift_core.evaluation.matches.tournament import TournamentSpec, play_tournament
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH
 from ringrift_core.evaluation.ratings import leaderboard
@@ -33,24 +31,17 @@ class TournamentArguments:
     seed: int
     baselines: bool  # whether random and heuristic play too
     nets: tuple[str, ...] = ()  # files of nets that play too
-    needs_format_1: bool = False  # the matches must stay readable if their node is rolled back to release 0.3.0
 
 
 def run_tournament_command(arguments: TournamentArguments, out: Path, report: Callable[[str], None]) -> None:
     """Play the tournament's games that are not yet stored in `out`. Raises StorageError or RulesError on failure."""
     key = ConfigKey.parse(arguments.game)
     names = [*(parse_agent_names(arguments.agents) if arguments.agents else ()), *arguments.nets]
-    search = 1 if arguments.needs_format_1 else NEWEST_SEARCH
 
     entrants: dict[str, Agent] = {}
     typed_names: dict[str, str] = {}
     for name in [*names, *(BASELINES if arguments.baselines else ())]:
-        agent = load_agent(name, key, search=search)
-        if arguments.needs_format_1 and not fits_v1_format([agent.identity]):
-            raise PreconditionError(
-                f"the node's previous release could not read the matches of {name}; remove the search options, "
-                "use --out instead of --data-dir, or run `ringrift-p2p upgrade finalize`"
-            )
+        agent = load_agent(name, key, search=NEWEST_SEARCH)
         if agent.identity.id not in entrants:
             entrants[agent.identity.id] = agent
             typed_names[agent.identity.id] = name
@@ -59,7 +50,7 @@ def run_tournament_command(arguments: TournamentArguments, out: Path, report: Ca
             report(f"{name} is the same agent as {first}, so it plays only once")
 
     tournament = TournamentSpec(
-        key, _disambiguate_names(entrants, typed_names), arguments.games, arguments.seed, BOOK_BY_SEARCH[search]
+        key, _disambiguate_names(entrants, typed_names), arguments.games, arguments.seed, BOOK_BY_SEARCH[NEWEST_SEARCH]
     )
     play_tournament(tournament, out, lambda: datetime.now(UTC), report)
 

@@ -19,7 +19,7 @@ from ringrift_core.training.run_files.run_folder import RUN_FILE, read_run_setti
 
 SEED_BITS = 48
 THREADS_MAX = 256  # the most threads that a TrainingSpec accepts
-_SAME_NAMES = (*Hyperparameters.model_fields, "size", "net_version", "steps", "save_every", "precision")
+_SAME_NAMES = (*Hyperparameters.model_fields, "size", "steps", "save_every", "precision")
 # The fields of a spec, by the name of the setting in the section `training`
 SPEC_FIELDS = {name: name for name in _SAME_NAMES} | {"batch_size": "batch", "ema_decay": "ema"}
 

@@ -8,9 +8,8 @@ from unicodedata import normalize
 from pydantic import AfterValidator, BeforeValidator, Field
 
 from ringrift_core.config.address_parsing import refuse_remote_path
-from ringrift_core.config.net_sizes import CUSTOM_SIZES, NET_VERSION, normalize_size
+from ringrift_core.config.net_sizes import CUSTOM_SIZES, normalize_size
 
-NetVersion = Annotated[int, Field(ge=1, le=NET_VERSION)]
 CustomSize = Annotated[str, AfterValidator(normalize_size), Field(json_schema_extra={"allowed": CUSTOM_SIZES})]
 NetSize = Literal["nano", "micro", "small", "base", "large", "huge"] | CustomSize
 PATH_CHARS_MAX = 4096  # the longest path on Linux

@@ -128,13 +128,6 @@ class NodeSettings(SettingsSection):
         description="number of nodes that must agree before a cluster is formed; null: a majority of the "
         "peers and this node",
     )
-    initial_schema: int | None = Field(
-        default=None,
-        ge=1,
-        le=4,
-        description="state schema of a cluster that this node founds; until the upgrade is finalized, 3 lets nodes of "
-        "0.5.0 join, 2 also those of 0.4.0, and 1 all; null: the newest",
-    )
     spot: bool = Field(default=False, description="this machine may be reclaimed, so it votes only as a last resort")
     non_voter: bool = Field(
         default=False, description="only join an existing cluster, and never vote; for nodes with a temporary folder"

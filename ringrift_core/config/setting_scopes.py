@@ -34,7 +34,7 @@ KEYS_BY_SCOPE: Mapping[SettingScope, Mapping[str, str]] = {
         "selfplay": "bootstrap bootstrap_games bootstrap_sims sims cheap_sims full_share opening_max drawn_decisions "
         "search_version target_weight minutes_per_job previous_share heuristic_share minimum_share_of_cores",
         "training": "learning_rate weight_decay root_share ownership_weight score_weight passes max_age_hours "
-        "trigger_threshold_games min_interval_seconds max_concurrent_jobs machines size net_version distilled_size "
+        "trigger_threshold_games min_interval_seconds max_concurrent_jobs machines size distilled_size "
         "bootstrap_steps steps batch_size ema_decay save_every precision threads trusted_network diloco "
         "trigger_threshold_samples",
         "evaluation": "games games_max anchors_max shadow_interval_seconds shadow_games_per_config time_share "
@@ -54,7 +54,7 @@ KEYS_BY_SCOPE: Mapping[SettingScope, Mapping[str, str]] = {
         "": "profile execution_backend",  # the values in a profile have their own scopes
         "node": "node_id data_dir cores disk_floor_gb disable_local_tasks coordinator metrics_port health_port "
         "admin_token_file cluster_token_file tls_cert tls_key host port peers advertise public_url bootstrap_expect "
-        "allowed_hosts initial_schema spot non_voter swim_enabled raft_enabled",
+        "allowed_hosts spot non_voter swim_enabled raft_enabled",
         "training": "bootstrap_threads",
         "promotion": "sync_staging staging_dir",
         "jobs": "stop_seconds",

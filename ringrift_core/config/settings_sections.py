@@ -13,9 +13,8 @@ from urllib.parse import urlsplit
 from pydantic import AfterValidator, BeforeValidator, Field, SecretStr, model_validator
 
 from ringrift_core.config.address_parsing import parse_private_network
-from ringrift_core.config.field_types import Folder, NetSize, NetVersion
+from ringrift_core.config.field_types import Folder, NetSize
 from ringrift_core.config.hyperparameters import Hyperparameters
-from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.config.section_base import DAY_S, SettingsSection
 
 MACHINES_MAX = 8  # machines per training run; all weights pass through the link of one of them
@@ -148,10 +147,6 @@ class TrainingSettings(Hyperparameters, SettingsSection):
     size: NetSize | Literal["auto"] = Field(
         default="auto",
         description="net size to grow to; auto: the plan chooses it",
-    )
-    net_version: NetVersion = Field(
-        default=NET_VERSION,
-        description="version of new nets, to which training also converts older ones; 1 in state schema 1",
     )
     distilled_size: NetSize | None = Field(
         default="nano",

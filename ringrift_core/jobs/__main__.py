@@ -122,10 +122,6 @@ def run_job(spec: specs.AnySpec, control: JobControl) -> None:
         from ringrift_core.jobs.training_helper import run_diloco_helper  # noqa: PLC0415
 
         run_diloco_helper(spec, spec.helps, control.emit, control)
-    elif spec.rival is not None:
-        from ringrift_core.jobs.contest import run_net_size_contest  # noqa: PLC0415
-
-        run_net_size_contest(spec, spec.rival, control.emit, control)
     else:
         from ringrift_core.jobs.training import run_training  # noqa: PLC0415 - torch takes seconds to import
 

@@ -12,7 +12,6 @@ from ringrift_core.evaluation.matches.match_file import write_match
 from ringrift_core.evaluation.matches.series import MatchSeries, SeriesHooks
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, Opening, OpeningBook
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.match_ratings import rate_recent_matches
 from ringrift_core.jobs.runtime.device_reporter import DeviceReporter
 from ringrift_core.jobs.runtime.lifecycle import EmitReport, JobStopped, make_raise_if_stopped
 from ringrift_core.jobs.spec import CanarySpec
@@ -38,8 +37,7 @@ def run_canary_matches(spec: CanarySpec, emit: EmitReport, stopped: Callable[[],
     except JobStopped:
         emit({"event": "stopped"})
         return
-    ratings = rate_recent_matches(spec.out, key, search=spec.search)
-    emit({"event": "done", "model": model.identity.sha256, "blocks": match_reports, "ratings": ratings})
+    emit({"event": "done", "model": model.identity.sha256, "blocks": match_reports})
 
 
 def load_canary_agents(spec: CanarySpec, key: ConfigKey) -> tuple[Agent, list[Agent]]:

@@ -38,7 +38,7 @@ class DilocoCoordinator:
 
     def __init__(self, folder: Path, trainer: Trainer, rank: Rank, report: Callable[..., None]) -> None:
         """Keep the files of the rounds below `folder`. `report` is called with an event's name and values."""
-        self._folder = folder / trainer.net.arch.name  # one folder per net size, since a contest trains two
+        self._folder = folder / trainer.net.arch.name
         self._closed_file = self._folder / diloco_files.CLOSED_FILE
         self._trainer = trainer
         self._rank = rank

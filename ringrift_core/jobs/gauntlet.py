@@ -21,16 +21,13 @@ from ringrift_core.evaluation.gate.gauntlet import (
     gauntlet_opponents,
     validate_opponents,
 )
-from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, MatchupResult, oldest_format, write_gauntlet
-from ringrift_core.evaluation.gate.roles import ABLATIONS
+from ringrift_core.evaluation.gate.gauntlet_result import MatchupResult, write_gauntlet
 from ringrift_core.evaluation.matches.journal import ChunkJournal
 from ringrift_core.evaluation.matches.match_file import write_match
 from ringrift_core.evaluation.matches.series import MatchSeries, SeriesHooks
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, OpeningBook
-from ringrift_core.evaluation.result_files import record_stem
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.match_ratings import rate_recent_matches
 from ringrift_core.jobs.runtime.device_reporter import DeviceReporter
 from ringrift_core.jobs.runtime.lifecycle import EmitReport, JobStopped, make_raise_if_stopped
 from ringrift_core.jobs.runtime.recording import open_game_recorder
@@ -78,7 +75,7 @@ def run_gauntlet(spec: GauntletSpec, emit: EmitReport, stopped: Callable[[], boo
         except JobStopped:
             emit({"event": "stopped"})
             return
-        stem = store_result(spec, result)
+        stem = write_gauntlet(spec.out, result).stem
 
     emit(
         {
@@ -89,24 +86,9 @@ def run_gauntlet(spec: GauntletSpec, emit: EmitReport, stopped: Callable[[], boo
             "reason": result.reason,
             "rows": [matchup_to_dict(matchup) for matchup in result.rows],
             "parts": helpers.parts_used,
-            "ratings": rate_recent_matches(spec.out, key, search=spec.search),
             "qualification": qualification,
         }
     )
-
-
-def store_result(spec: GauntletSpec, result: GauntletResult) -> str:
-    """Write a result and return its name. Unless `spec.store_ablations` is set, the ablations are left out."""
-    plain_matchups = tuple(matchup for matchup in result.rows if matchup.opponent not in ABLATIONS)
-    if spec.store_ablations or plain_matchups == result.rows:
-        return write_gauntlet(spec.out, result).stem
-    if all(matchup.passes for matchup in plain_matchups) and not result.rows[-1].passes:
-        # Write no file, because without the failed ablation the result would look like a pass.
-        return record_stem(result)
-    compatible_result = result.model_copy(
-        update={"rows": plain_matchups, "form": oldest_format(result.candidate, plain_matchups)}
-    )
-    return write_gauntlet(spec.out, compatible_result).stem
 
 
 def load_gauntlet_agents(spec: GauntletSpec, key: ConfigKey) -> tuple[Agent, list[GauntletOpponent]]:
@@ -133,7 +115,6 @@ def gauntlet_settings(spec: GauntletSpec) -> GauntletSettings:
         candidate_number=spec.candidate_number,
         thresholds=spec.rates.to_gate_thresholds,
         book=BOOK_BY_SEARCH[spec.search],
-        ablations=spec.no_net_baseline,
     )
 
 
@@ -142,7 +123,7 @@ def job_fingerprint(spec: GauntletSpec, candidate: Agent, opponents: list[Gauntl
     gauntlet = GameGauntlet(ConfigKey.parse(spec.game), gauntlet_settings(spec), spec.out)
     matchups = gauntlet.matchup_order(candidate, opponents)
     fields = {
-        "spec": spec.model_dump(mode="json", exclude={*RELOCATABLE_FIELDS, "no_net_baseline", "store_ablations"}),
+        "spec": spec.model_dump(mode="json", exclude=set(RELOCATABLE_FIELDS)),
         "agents": [candidate.identity.id, *(f"{opponent.role} {opponent.agent.identity.id}" for opponent in matchups)],
         "book": OpeningBook.of(spec.game, BOOK_BY_SEARCH[spec.search]).record.sha256,
         "rules_digest": Game.RULES_DIGEST,

@@ -19,7 +19,6 @@ from pydantic import (
 )
 
 from ringrift_core.config.address_parsing import parse_private_network
-from ringrift_core.config.field_types import NetVersion
 from ringrift_core.config.hyperparameters import Hyperparameters
 from ringrift_core.config.input_coercion import coerce_fields
 from ringrift_core.config.readers.text_decoding import decode_text
@@ -126,13 +125,6 @@ def resolve_playout_cap(sims: int, cheap_sims: int | None, full_share: float | N
     return cheap_sims, full_share
 
 
-class LargerRivalNetSpec(BaseSpec):
-    """A larger net that is trained as well."""
-
-    size: str
-    kept: Path  # where the larger net is kept after a lost contest, for the next one
-
-
 class DdpGroupSpec(BaseSpec):
     """Lets a run use several machines through torch.distributed."""
 
@@ -154,9 +146,6 @@ class TrainingSpec(Hyperparameters, BaseSpec):
     registry: Path | None = None  # registry to which the candidate is added; None: it is only in `out`
     parent: Path | None = None  # the checkpoint to start from; None: random weights
     size: Annotated[str | None, CaseInsensitive] = None  # net size, no smaller than the parent's; None: the parent's
-    # The lowest net version; an older parent is upgraded. None: that of the unfinished run in `out`, else the newest.
-    net_version: NetVersion | None = None
-    rival: LargerRivalNetSpec | None = None  # a larger net that competes with this one (contest.py)
     rounds: Path | None = None  # folder through which other machines may make some of the steps (diloco_coordinator.py)
     helps: Path | None = None  # folder through which this job makes steps for another run (training_helper.py)
     group: DdpGroupSpec | None = None  # None: no DDP across machines
@@ -178,12 +167,6 @@ class TrainingSpec(Hyperparameters, BaseSpec):
     def _require_parent_or_size(self) -> Self:
         if self.parent is None and self.size is None:
             raise ValueError("choose either a parent to continue from or a size for a new net")
-        return self
-
-    @model_validator(mode="after")
-    def _refuse_contest_in_group(self) -> Self:
-        if self.rival is not None and self.group is not None:
-            raise ValueError("a contest cannot run in a DDP group: remove `rival` or `group`")
         return self
 
 
@@ -217,10 +200,6 @@ class GauntletSpec(BaseSpec):
     games_max: Annotated[int, Field(ge=1)] | None = None  # maximum per opponent; None: the gate's default
     candidate_number: Annotated[int, Field(ge=1)] = 1  # this is the n-th candidate since the champion was promoted
     rates: RequiredWinRates = RequiredWinRates()
-    # If False, a first gauntlet skips the ablations, as in 0.4.0. Only a leader of that release accepts the result.
-    no_net_baseline: bool = True
-    # If False, the ablations still decide the verdict, but are left out of the result file so that 0.4.0 can read it.
-    store_ablations: bool = True
     qualify_games: Annotated[int, Field(ge=0)] = 64  # length of the match before the gate; 0 skips it
     # Simulations of all nets. Outside a cluster, only a gauntlet with the default can lead to a promotion.
     sims: Annotated[int, Field(ge=0, le=100_000)] = NET_SIMS

@@ -37,7 +37,6 @@ class PresentState:
     champion: str | None  # sha256
     rules_digest: str
     blocked: frozenset[str] = frozenset()
-    stores_ablations: bool = True  # False until an upgraded cluster is finalized
     sims: int | None = None  # the simulations that all nets must have played with; None: NET_SIMS
 
 
@@ -195,7 +194,7 @@ def _wrong_opponent_reasons(result: GauntletResult, present: PresentState) -> It
             f"the gauntlet is out of date: it was against the champion {_short_digest(champion)}, but the champion is "
             f"now {_short_digest(present.champion)}"
         )
-    if present.stores_ablations and not result.isolates_net:
+    if not result.isolates_net:
         yield "a first champion must beat the search without a net, which this gauntlet did not test; play it again"
 
 

@@ -4,7 +4,6 @@ import asyncio
 
 import pytest
 
-from p2p.api.schemas.cluster_settings import ClusterConfig, ConfigHistory
 from tests.browser.test_accessibility import check_accessibility
 from tests.browser.test_dashboard import STRANGER, TOO_FAINT, WIDTHS, browse, go
 from tests.support.nodes.process_cluster import ProcessCluster
@@ -138,18 +137,5 @@ def test_an_admin_changes_settings_and_a_viewer_only_reads_them(node):
         await check_layout(page)  # with the sign-in button in the header
         await go(page, "overview")
         await wait_for_text(page, "square8_4p is paused")
-
-    browse(use)
-
-
-def test_before_finalization_the_view_says_what_to_do(node):
-    unfinalized = {"revision": 0, "writable": False, "reason": "run `ringrift-p2p upgrade finalize`"}
-    config = ClusterConfig.model_validate(node.request("a", path="/config/cluster") | unfinalized)
-
-    async def use(page, prepared):
-        prepared.cluster.on_config = lambda name, _query: config if name == "cluster" else ConfigHistory(revisions=())
-        await page.open(f"{prepared.url}#settings")
-        await wait_for_text(page, "Run ringrift-p2p upgrade finalize")
-        assert await page.js(CHANGE_BUTTONS) == 0
 
     browse(use)

@@ -10,7 +10,7 @@ from tests.tidy import ROOT
 
 
 def test_the_script_reads_nothing_but_the_response_of_the_node(tmp_path):
-    """It merges standard error into the response, and imports a path that every release has."""
+    """It merges standard error into the response."""
     function = re.search(r"(?ms)^ask\(\) \{.*?^\}", (ROOT / "deploy" / "release.sh").read_text())[0]
     nodes = ProcessCluster(tmp_path, "a", SETTINGS)
     try:

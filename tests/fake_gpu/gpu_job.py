@@ -17,7 +17,6 @@ def plug_in(kind: str, exact_max: int = 0) -> None:
     if not drivers:
         return
     # Imported once connected, so that the clock waits for it
-    from ringrift_core.evaluation.matches import size_comparison
     from ringrift_core.jobs.runtime import gpu_priority
     from ringrift_core.nn.autotune import result_cache, speed_measurement
     from ringrift_core.selfplay.slots.runner import ThreadRunner
@@ -26,7 +25,7 @@ def plug_in(kind: str, exact_max: int = 0) -> None:
 
     install(drivers, exact_max=exact_max)
     clock = drivers[0].clock
-    speed_measurement.perf_counter = size_comparison.perf_counter = clock
+    speed_measurement.perf_counter = clock
     # in real time, a lease would expire while the simulation waits for a loaded host
     vars(gpu_priority).update(time=clock, monotonic=clock, perf_counter=clock, sleep=drivers[0].sleep)
     result_cache.cache_dir = lambda: Path(os.environ[FOLDER])  # the tuner measures each simulated GPU anew

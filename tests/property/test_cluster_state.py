@@ -33,9 +33,7 @@ from managers.state.records.tasks import (
     TrainingOutcome,
 )
 from managers.state.reducers import apply_command as reducer
-from managers.state.schema import SCHEMA_NEWEST
 from managers.state.state_machine import StateMachine
-from managers.state.versioned_codec import encode_command
 from tests.property import SCALE
 from tests.property.state_model.invariants import check_log, check_round_trip, check_step
 from tests.property.state_model.plain_cluster import GAMES, LEAST, PlainCluster, view_of, view_of_plain
@@ -130,7 +128,7 @@ class Commands(RuleBasedStateMachine):
 
     def submit(self, client: str, sequence: int, body: asked.CommandPayload, epoch: int | None = None) -> str | None:
         command = asked.CommandEnvelope(client=client, sequence=sequence, at=self.at, epoch=epoch, body=body)
-        content = encode_command(command, self.state)
+        content = asked.encode(command)
         return self.send(content, asked.decode(content))
 
     def roll(self, seed: int) -> Dice:
@@ -156,13 +154,8 @@ class Commands(RuleBasedStateMachine):
                 self.ask(cluster_state.promotion(net, expected=self.state.learner(game).champion, game=game))
         self.storm(seed, 15)
         if dice.one((True, False)):
-            self.finalize()
             self.share_run(seed)
         self.storm(seed, 15)
-
-    @rule()
-    def finalize(self) -> None:
-        self.ask(asked.FinalizeUpgrade(schema_version=SCHEMA_NEWEST))
 
     def session(self, node: str) -> int:
         return self.state.members[node].session if node in self.state.members else 1
@@ -211,9 +204,6 @@ class Commands(RuleBasedStateMachine):
 
     @rule(seed=seeds)
     def change_tokens(self, seed: int) -> None:
-        """Only in schema 2; test_identity.py compares schema 1 with the release that defined it."""
-        if self.state.schema_version == 1:
-            return
         dice, guest = self.roll(seed), "guest.0123abcd"
         node = dice.one(NODES)
         self.ask(asked.RemoveMember(node=dice.one(NODES)))  # frees a place
@@ -225,7 +215,6 @@ class Commands(RuleBasedStateMachine):
                 asked.AddViewToken(name=guest, digest=key, expires_at=2000),
                 asked.Join(node=guest, session=self.session(guest) + 1, cores=4, public_key=key, origin=origin),
                 asked.Drain(node=guest),
-                asked.ConfirmRentals(nodes=()),
                 asked.SetAdminToken(**admin),
                 asked.RevokeAdminToken(**admin),
                 asked.ReportTrustedAddress(node=node, session=dice.one((1, 2)), address=dice.one(("", "10.0.0.1"))),
@@ -291,7 +280,7 @@ class Commands(RuleBasedStateMachine):
         outcome = self.outcome(job, self.dice.one(NETS), self.dice.one(VERDICTS), self.dice.one(STEMS))
         wrong = cluster_state.canary_outcome() if job.kind == "selfplay" else cluster_state.selfplay_outcome()
         wait_s = self.dice.one((None, 5.0, 0.0))
-        available = SelfplayCount(games=1, rows=2) if self.state.schema_version >= 2 and fence % 2 else None
+        available = SelfplayCount(games=1, rows=2) if fence % 2 else None
         return (
             asked.Complete(job=job.id, fence=fence, outcome=outcome),
             asked.Complete(job=job.id, fence=fence, outcome=outcome if self.dice.often() else wrong),
@@ -336,8 +325,6 @@ class Commands(RuleBasedStateMachine):
     def share_run(self, seed: int) -> None:
         """A training run reports its pace and gets child jobs; then it may end."""
         dice = self.roll(seed)
-        if self.state.schema_version < TrainingHelperTask.SINCE:
-            return
         task = cluster_state.training(dice.one(list(GAMES))).model_copy(update={"size": "nano"})
         self.ask(
             asked.Enqueue(
@@ -365,8 +352,7 @@ class Commands(RuleBasedStateMachine):
 
     @rule(seed=seeds)
     def run_experiment(self, seed: int) -> None:
-        if self.state.schema_version >= asked.StartExperiment.SINCE:
-            send_experiment_commands(self, self.roll(seed))
+        send_experiment_commands(self, self.roll(seed))
 
     # ---- learning ----
 
@@ -489,21 +475,16 @@ class Commands(RuleBasedStateMachine):
             asked.SuspendAutoRollbacks(game=game, reason=dice.one(("", "two in a day", "three in a day"))),
         )
         self.ask(dice.one(bodies))
-        if self.state.schema_version >= asked.SetBaseline.SINCE:
-            self.ask(asked.SetBaseline(game=game, sha256=net, baseline={"elo": number or None}))
-            texts = (None, "", "a", "b")
-            self.ask(asked.LabelNet(game=game, sha256=net, name=dice.one(texts), note=dice.one(texts)))
-            if not dice.often():
-                self.ask(
-                    asked.QueueGauntlet(
-                        game=game, candidate=net, seed=7, form=GauntletOptions(asked=True, dry_run=True)
-                    )
-                )
+        self.ask(asked.SetBaseline(game=game, sha256=net, baseline={"elo": number or None}))
+        texts = (None, "", "a", "b")
+        self.ask(asked.LabelNet(game=game, sha256=net, name=dice.one(texts), note=dice.one(texts)))
+        if not dice.often():
+            self.ask(
+                asked.QueueGauntlet(game=game, candidate=net, seed=7, form=GauntletOptions(asked=True, dry_run=True))
+            )
 
     @rule(seed=seeds)
     def change_settings(self, seed: int) -> None:
-        if self.state.schema_version < 2:
-            return
         dice, revision = self.roll(seed), self.state.settings.revision if self.state.settings else 0
         expected, values = dice.one((revision, revision, 0, revision + 1)), {dice.one("abc"): dice.one((1, "x", None))}
         self.ask(
@@ -532,15 +513,10 @@ class Commands(RuleBasedStateMachine):
         last = asked.decode(self.log[-1])
         self.submit(last.client, last.sequence - 1, asked.HaltAll(by="me", reason="late"))
 
-    @rule(content=st.binary(max_size=8), version=st.sampled_from([0, SCHEMA_NEWEST + 1, None]))
-    def noise(self, content: bytes, version: int | None) -> None:
-        """Bytes that are no command, or one of a version that is not known."""
-        if version is None:
-            self.send(content, None)
-            return
-        body = asked.HaltAll(by="them", reason="")
-        command = asked.CommandEnvelope(version=version, client="a", sequence=10**6, at=self.at, body=body)
-        self.send(asked.encode(command), command)
+    @rule(content=st.binary(max_size=8))
+    def noise(self, content: bytes) -> None:
+        """Bytes that are no command."""
+        self.send(content, None)
 
     # ---- everything at once ----
 

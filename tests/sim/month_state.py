@@ -21,7 +21,6 @@ from managers.state.records.jobs import FINISHED_MAX, Job, JobStatus, JobTable
 from managers.state.records.learners import NETS_MAX, Learner, NetRecord, NetStatus, Reign, SelfplayCount
 from managers.state.records.members import Member
 from managers.state.reducers.apply_command import CLIENTS_MAX
-from managers.state.schema import SCHEMA_NEWEST
 from managers.state.state_machine import StateMachine
 from tests.support.builders.cluster_state import GAME, digest, selfplay
 from tests.support.builders.settings import build_settings
@@ -95,15 +94,11 @@ def main() -> None:
     state, machine, settings = month_state(parser.parse_args().machines), StateMachine(), build_settings()
     snapshot, scheduler = machine.dump(state), SelfplayScheduler(settings)
     cancel = Cancel(job=next(iter(state.jobs.active)), reason="a person")
-    command = encode(CommandEnvelope(version=SCHEMA_NEWEST, client="a", sequence=1, at=NOW, body=cancel))
+    command = encode(CommandEnvelope(client="a", sequence=1, at=NOW, body=cancel))
     training = TrainingCoordinator(settings)
     queued = machine.apply(
         state,
-        encode(
-            CommandEnvelope(
-                version=SCHEMA_NEWEST, client="a", sequence=1, at=NOW, body=training.decide(state, NOW).commands[0]
-            )
-        ),
+        encode(CommandEnvelope(client="a", sequence=1, at=NOW, body=training.decide(state, NOW).commands[0])),
     )[0]
     found = {
         "load": lambda: machine.load(snapshot),

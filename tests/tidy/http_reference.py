@@ -11,10 +11,8 @@ from managers.report.learning.records import EloRow, GateMatchup, NetAncestor
 from managers.report.status_lists import SlowdownCause
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow
 from managers.runtime.condition import Condition
-from p2p.api.openapi import StableNameSchemaGenerator
 from p2p.api.route_spec import Route
 from p2p.api.routes import ROUTES
-from p2p.api.schemas.published_names import published_schema_name
 from p2p.api.schemas.responses import OpenApiResponse
 from p2p.auth.principals import Principal
 from ringrift_core.play import schemas as play
@@ -156,7 +154,7 @@ def _line(route: Route) -> str:
 
 
 def _name(model: type[BaseModel]) -> str:
-    return "object" if model is OpenApiResponse else f"`{published_schema_name(model.__name__)}`"
+    return "object" if model is OpenApiResponse else f"`{model.__name__}`"
 
 
 def _asked(route: Route) -> Iterator[str]:
@@ -183,11 +181,11 @@ def _answers() -> Iterator[str]:
             yield "* `Status`: [its page](../formats/status.md)"
             continue
         parts = (f"`{name}` {_kind(schema)}" for name, schema in _schema(model)["properties"].items())
-        yield f"* `{published_schema_name(model.__name__)}`: {', '.join(parts)}"
+        yield f"* `{model.__name__}`: {', '.join(parts)}"
 
 
 def _schema(model: type[BaseModel]) -> dict[str, Any]:
-    return model.model_json_schema(mode="validation", schema_generator=StableNameSchemaGenerator)
+    return model.model_json_schema(mode="validation")
 
 
 def _kind(schema: Mapping[str, Any]) -> str:

@@ -28,8 +28,6 @@ from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.matches.match_file import read_rating_exclusions
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.record_reader import read_records
-from ringrift_core.jobs.contest import is_net_of_size
-from ringrift_core.jobs.match_ratings import rate_recent_matches
 from ringrift_core.jobs.spec import GauntletSpec
 from ringrift_core.jobs.verification import verify_guest_gauntlet
 from ringrift_core.registry.rollback_history import read_history
@@ -153,11 +151,6 @@ def test_an_unreadable_list_of_withdrawn_guests_is_not_replaced(folder):
     assert GuestGameBlocklist(node).known.keys() == {"guest.0000000a", "guest.0000000b", "guest.0000000c"}
 
 
-def test_a_contest_does_not_start_over_when_its_net_is_unreadable(tmp_path):
-    with unreadable(write(tmp_path / "rival.pth")), pytest.raises(StorageError):
-        is_net_of_size(tmp_path / "rival.pth", "nano")
-
-
 def test_a_check_does_not_pass_by_skipping_an_unreadable_folder(tmp_path):
     write(tmp_path / "a.json")
     with unreadable(write(tmp_path / "more" / "b.json").parent), pytest.raises(UnreadableError):
@@ -181,12 +174,6 @@ def test_a_gauntlet_that_cannot_be_read_is_not_refuted(folder):
     spec = SimpleNamespace(gauntlet=asked, result="0" * 16, verdict=None)
     with unreadable(folder.gauntlet(GAME, spec.result)), pytest.raises(UnreadableError):
         verify_guest_gauntlet(spec, pytest.fail, lambda: False)
-
-
-def test_ratings_that_cannot_be_read_are_logged(tmp_path, caplog):
-    with unreadable(tmp_path):
-        assert rate_recent_matches(tmp_path, KEY) == []
-    assert "Permission denied" in caplog.text
 
 
 @pytest.mark.parametrize(

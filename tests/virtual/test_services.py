@@ -335,7 +335,6 @@ def start_rented_guests(cluster, count):
 
 @exercises("GUEST_REPLICATION", "AUDITS", "AUDIT_POLICY")
 def test_the_games_of_guests_are_copied_to_each_other_and_audited(cluster):
-    cluster.settings += ("node.initial_schema=2",)  # in which guests poll the leader for the policy
     guest, _ = start_rented_guests(cluster, 2)
     cluster.wait(lambda: guest.exchange.policy._leader_choice, 20)
     cluster.scheduler.timer_slack_s = 3.0

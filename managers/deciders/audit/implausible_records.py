@@ -1,4 +1,4 @@
-"""Finds values in the state that exceed field_bounds.py; earlier versions accepted them from members."""
+"""Finds values in the state that exceed field_bounds.py."""
 
 from collections.abc import Mapping
 

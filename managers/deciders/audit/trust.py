@@ -21,7 +21,7 @@ QUARANTINE_MAX_S = 32 * QUARANTINE_S
 ORIGINS = tuple(NodeTrustOrigin)  # the most trusted first
 TRUST_SETTINGS = {  # job kinds that not every machine gets, and the setting that names the least trusted origin
     "training": "trained_by", "gauntlet": "judged_by", "part": "judged_by", "canary": "judged_by",
-    "helper": "trained_by", "rival": "trained_by", "trial": "judged_by", "rating": "judged_by",
+    "helper": "trained_by", "trial": "judged_by", "rating": "judged_by",
 }  # fmt: skip
 
 logger = logging.getLogger(__name__)

@@ -12,10 +12,9 @@ from managers.deciders.learning.net_history_cache import cache_until_nets_change
 from managers.state.cluster_state import ClusterState
 from managers.state.records.adopted_nets import is_bundled_net
 from managers.state.records.learners import Learner, NetRecord, NetStatus
+from ringrift_core.training.stages import BUNDLED_DRAWS
 
 SAMPLES_PER_GAME = 60  # assumed until a game has been played
-# The draws that a bundled net counts with. Its file omits what it had learned in the game that it was adapted from.
-BUNDLED_DRAWS = 5_000_000
 BUNDLED_SIZE = "nano"
 
 

@@ -6,10 +6,8 @@ A net never shrinks, so it grows only to a size that `serve` can search in time 
 from contextlib import suppress
 from functools import cache
 
-from managers.state.cluster_state import ClusterState
 from managers.state.records.learners import NetRecord
-from managers.state.schema import require_schema
-from ringrift_core.config.net_sizes import NAMED_SIZES, can_grow, list_larger_sizes, normalize_size
+from ringrift_core.config.net_sizes import can_grow, list_larger_sizes, normalize_size
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.nn.net_cost import inference_multiplications
 from ringrift_core.serving.web_game.difficulty_ladder import LADDER
@@ -52,9 +50,3 @@ def validate_larger_size(game: str, net: NetRecord, wanted: str) -> str:
     larger = list_larger_sizes(net.arch)
     options = f"can grow to {', '.join(larger)}" if larger else "has the largest size of those with a name"
     raise InvalidArgumentError(f"cannot grow to that size; the net of {game} is {net.arch}: it {options}")
-
-
-def require_known_size(state: ClusterState, size: str | None) -> None:
-    """Raise NotFinalizedError for a size that members on an earlier release could not read."""
-    if size is not None and size not in NAMED_SIZES:
-        require_schema(state.schema_version, 2, f"a net of size {size}")

@@ -12,7 +12,6 @@ from dataclasses import dataclass, replace
 
 from managers.deciders.decision import Decision, wait_condition
 from managers.deciders.learning.feedback_loop_controller import newest_candidate
-from managers.deciders.learning.recipe import TRAINED
 from managers.deciders.learning.starting_net import is_adapted_champion
 from managers.runtime.condition import ConditionType
 from managers.runtime.live_settings import LiveSettings
@@ -20,7 +19,6 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import Promote
 from managers.state.records.learners import Learner, NetRecord, NetStatus
 from managers.state.records.tasks import GauntletTask
-from managers.state.schema import NO_NET_SCHEMA
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult
@@ -28,6 +26,7 @@ from ringrift_core.evaluation.gate.thresholds import GateThresholds
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.registry import PresentState, PromotionPolicy
+from ringrift_core.training.stages import TRAINED
 
 DAY_S = 86_400.0
 FETCH_S = 60.0  # a gauntlet result usually arrives from the node that played it within this time
@@ -133,10 +132,10 @@ class PromotionController:
             return Decision(waits=(wait_condition(learner.game, "promotion", reason, is_stuck=is_late),))
 
         # The verdict in the state is only a node's report, so apply the policy to the games themselves.
-        context = replace(build_promotion_context(learner), stores_ablations=state.schema_version >= NO_NET_SCHEMA)
+        context = build_promotion_context(learner)
         if learner.champion is not None and result.candidate.sims == TRAINED.test_sims:
             context = replace(context, sims=TRAINED.test_sims)
-        if context.stores_ablations and not result.isolates_net:
+        if not result.isolates_net:
             self.outdated.add(stem)
         decision = self._policy.decide(result, context)
         if not decision.promoted or decision.candidate != net.sha256:
@@ -153,7 +152,7 @@ class PromotionController:
             evidence=net.gauntlet,
             reason=decision.reason,
         )
-        if state.schema_version >= 3 and is_adapted_champion(state, learner.game, net):
+        if is_adapted_champion(state, learner.game, net):
             payload = payload.model_copy(update={"restarts_training": True})
         return Decision((payload,))
 

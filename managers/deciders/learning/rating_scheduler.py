@@ -12,17 +12,15 @@ from managers.deciders.learning.evaluation_budget import evaluation_cooldown_s
 from managers.deciders.learning.measured_gains import find_gains
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
-from managers.state.known_experts import list_known_experts
 from managers.state.records.ladder_ratings import LINKS_MAX, RatingLink, RatingTask
 from managers.state.records.learners import Learner, Reign
 from managers.state.records.rating_lookups import find_start_strength, list_strengths
 from managers.state.records.tasks import GauntletOutcome
 from managers.state.reducers.apply_command import derive_seed
-from managers.state.schema import VERDICT_SCHEMA
 from ringrift_core.config.schema import Settings
 from ringrift_core.game.board_types import LARGE_BOARDS
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.ladder import ladder_rungs
+from ringrift_core.players.ladder import ladder_rungs, list_rated_experts
 from ringrift_core.players.strangers import list_strangers
 
 RATING_PRIORITY = 85  # above the loop's gauntlets; below canaries, and gauntlets that a person waits for
@@ -57,18 +55,18 @@ class RatingScheduler:
         decision = Decision()
         for learner in state.learners.values():
             reign = learner.current_reign
-            if reign is None or not self.needs_rating(state, learner):
+            if reign is None or not self.needs_rating(learner):
                 continue
             if only_nets is None or (reign.sha256 in only_nets and reign.kind == "gate"):
                 decision += self._queue_rating(state, learner, reign, now)
         return decision
 
-    def needs_rating(self, state: ClusterState, learner: Learner) -> bool:
+    def needs_rating(self, learner: Learner) -> bool:
         """Whether the champion is unrated, or has met an earlier `expert`."""
-        if state.schema_version < RatingTask.SINCE or learner.game in self._settings.paused_games:
+        if learner.game in self._settings.paused_games:
             return False
         rating = None if learner.champion is None else learner.ladder_ratings.get(learner.champion)
-        earlier_experts = list_known_experts(learner.game, state.schema_version)[:-1]
+        earlier_experts = list_rated_experts(learner.game)[:-1]
         return rating is None or rating.vs_bundled.opponent in earlier_experts
 
     def _queue_rating(self, state: ClusterState, learner: Learner, reign: Reign, now: float) -> Decision:
@@ -87,14 +85,13 @@ class RatingScheduler:
         task = RatingTask(
             game=game,
             model=reign.sha256,
-            bundled=list_known_experts(game, state.schema_version)[-1],
+            bundled=list_rated_experts(game)[-1],
             links=() if has_failed else choose_links(learner),
             games=self._games_per_opponent(game),
             no_net_baseline=not _has_passed_no_net_baseline(state, learner, reign),
             seed=derive_seed(f"{self._settings.seed}/rating/{reign.sha256}", state.seq),
         )
-        if state.schema_version >= VERDICT_SCHEMA:
-            task = self._add_test_of_gain(task, state, has_failed=has_failed)
+        task = self._add_test_of_gain(task, state, has_failed=has_failed)
         return Decision((Enqueue(task=task, priority=RATING_PRIORITY, attempts_max=self._settings.jobs.attempts_max),))
 
     def _add_test_of_gain(self, task: RatingTask, state: ClusterState, *, has_failed: bool) -> RatingTask:

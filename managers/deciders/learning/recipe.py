@@ -11,31 +11,16 @@ from typing import NamedTuple
 from managers.deciders.learning.game_samples import GameSamples, count_samples
 from managers.deciders.learning.growth import DRAWS_TO_REACH, FIRST_SIZE, next_size
 from managers.state.cluster_state import ClusterState
-from managers.state.schema import RECIPE_SCHEMA, SCHEMA_NEWEST
 from ringrift_core.config.net_sizes import can_grow
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.settings_sections import TrainingSettings
 from ringrift_core.nn.net_cost import inference_multiplications
 from ringrift_core.players.names import NET_SIMS
 from ringrift_core.training.replay_window.window_size import WINDOW_MIN, planned_window_size, recent_window_size
+from ringrift_core.training.stages import Stage, choose_stage
 
+# ---- the recipe; ringrift_core/training/stages.py has the values that differ between young and trained nets ----
 
-class Stage(NamedTuple):
-    """The values that differ between a young net and a trained one."""
-
-    reason: str
-    search_version: int
-    sims: int
-    run_samples_min: int  # new samples that a run waits for
-    passes: float  # draws for each new sample
-    test_sims: int
-
-
-# ---- the recipe ----
-
-YOUNG = Stage("a young net learns most from many cheap games", 1, 16, 30_000, 2.0, NET_SIMS)
-TRAINED = Stage("a trained net learns only from a search that is well ahead of it", 2, 64, 250_000, 3.0, 16)
-TRAINED_DRAWS = 5_000_000  # a net is young until it has drawn this many samples
 
 RUN_SHARE = 1 / 40  # a run waits for this many new samples per draw behind the net, so that runs grow with it
 BACKLOG_HIGH = 4  # in runs; searches deepen from this backlog on
@@ -56,7 +41,6 @@ TEST_DRAWS_MIN = 500_000
 FULL_TIME_SHARE = 1.0  # the `evaluation.time_share` with which every net has a gauntlet at once
 
 SPARE_PASSES = 0.9  # usable share of `training.passes`; a run that wanted all of it would wait for ever
-NOT_FINALIZED = "the upgrade is not finalized"
 
 
 class Choice[ValueT](NamedTuple):
@@ -87,14 +71,14 @@ class Plan:
 
 def current_plan(state: ClusterState, settings: Settings, game: str) -> Plan:
     """Return the plan of a game in a cluster."""
-    return plan_game(count_samples(state, game), settings, state.schema_version)
+    return plan_game(count_samples(state, game), settings)
 
 
-def plan_game(samples: GameSamples, settings: Settings, schema: int = SCHEMA_NEWEST) -> Plan:
-    """Plan a game's selfplay, its next run and its next test. An earlier `schema` limits what members can do."""
+def plan_game(samples: GameSamples, settings: Settings) -> Plan:
+    """Plan a game's selfplay, its next run and its next test."""
     training = settings.training
-    stage = TRAINED if samples.draws >= TRAINED_DRAWS else YOUNG
-    size = _choose_size(samples, training, schema)
+    stage = choose_stage(samples.draws)
+    size = _choose_size(samples, training)
 
     # A run is due after `run_samples` new ones. It reads all that have arrived by then, up to a limit.
     passes = min(stage.passes, SPARE_PASSES * training.passes)
@@ -109,7 +93,7 @@ def plan_game(samples: GameSamples, settings: Settings, schema: int = SCHEMA_NEW
     sims = _choose_sims(settings, stage, backlog_runs=samples.backlog / backlog_unit)
     is_full = settings.selfplay.sims == "auto" and settings.selfplay.cheap_sims is None
     return Plan(
-        search_version=_choose_search_version(settings, stage, schema),
+        search_version=_choose_search_version(settings, stage),
         sims=sims,
         full_share=settings.selfplay.full_share or (1.0 if is_full else None),
         has_surplus=settings.selfplay.sims == "auto" and sims.value > stage.sims,
@@ -118,32 +102,30 @@ def plan_game(samples: GameSamples, settings: Settings, schema: int = SCHEMA_NEW
         window=_choose_window(samples, training, new_samples, draws=steps.value * batch.value),
         steps=steps,
         batch=batch,
-        learning_rate=_choose_learning_rate(samples, training, batch.value, schema),
+        learning_rate=_choose_learning_rate(samples, training, batch.value),
         size=size,
         draws_until_test=_choose_next_test(samples, settings),
-        test_sims=_choose_test_sims(samples, stage, schema),
+        test_sims=_choose_test_sims(samples, stage),
     )
 
 
-def plan_due_run(samples: GameSamples, settings: Settings, schema: int = SCHEMA_NEWEST) -> Plan:
+def plan_due_run(samples: GameSamples, settings: Settings) -> Plan:
     """Return the plan as it will be when the games for the next run have arrived."""
-    run_games = plan_game(samples, settings, schema).run_games.value
+    run_games = plan_game(samples, settings).run_games.value
     missing = max(0, round(run_games * samples.samples_per_game) - samples.new)
-    return plan_game(replace(samples, new=samples.new + missing, played=samples.played + missing), settings, schema)
+    return plan_game(replace(samples, new=samples.new + missing, played=samples.played + missing), settings)
 
 
 def _written[ValueT](value: ValueT, key: str) -> Choice[ValueT]:
     return Choice(value, f"set in {key}")
 
 
-def _choose_size(samples: GameSamples, training: TrainingSettings, schema: int) -> Choice[str]:
+def _choose_size(samples: GameSamples, training: TrainingSettings) -> Choice[str]:
     if training.size != "auto":
         if samples.size is None or samples.size == training.size or can_grow(samples.size, training.size):
             return _written(training.size, "training.size")
         return Choice(samples.size, f"it cannot grow to the {training.size} of training.size")
     if samples.size is None:
-        if schema == 1:
-            return Choice("nano", NOT_FINALIZED)
         if training.steps != "auto":
             return Choice("nano", "the default for runs of a fixed length")
         return Choice(FIRST_SIZE, "a small net learns fastest at first")
@@ -156,9 +138,7 @@ def _choose_size(samples: GameSamples, training: TrainingSettings, schema: int) 
     return Choice(samples.size, f"it grows to {larger_size} after {DRAWS_TO_REACH[larger_size]:,} draws")
 
 
-def _choose_search_version(settings: Settings, stage: Stage, schema: int) -> Choice[int]:
-    if schema == 1:
-        return Choice(1, NOT_FINALIZED)
+def _choose_search_version(settings: Settings, stage: Stage) -> Choice[int]:
     if "search_version" in settings.selfplay.model_fields_set:
         return _written(settings.selfplay.search_version, "selfplay.search_version")
     return Choice(stage.search_version, stage.reason)
@@ -216,7 +196,7 @@ def _choose_window(samples: GameSamples, training: TrainingSettings, new_samples
     return window
 
 
-def _choose_learning_rate(samples: GameSamples, training: TrainingSettings, batch: int, schema: int) -> Choice[float]:
+def _choose_learning_rate(samples: GameSamples, training: TrainingSettings, batch: int) -> Choice[float]:
     if samples.size is None:  # from random weights, a higher rate would switch off most hidden channels for good
         return Choice(training.learning_rate, "the first run has training.learning_rate")
     rate = LATER_RATE * training.learning_rate
@@ -228,10 +208,8 @@ def _choose_learning_rate(samples: GameSamples, training: TrainingSettings, batc
     if "learning_rate" in training.model_fields_set:
         return Choice(rate, "half of training.learning_rate")
 
-    # The boost is measured with the default sizes and lengths, and with the optimizer of net version 2.
-    can_boost = (
-        samples.draws > 0 and training.steps == training.size == "auto" and min(schema, training.net_version) > 1
-    )
+    # The boost is measured with the default sizes and lengths.
+    can_boost = samples.draws > 0 and training.steps == training.size == "auto"
     boost = min(RATE_BOOST_MAX, RATE_BOOST_DRAWS / samples.draws) if can_boost else 1.0
     batch_factor = sqrt(max(1.0, batch / BATCH_MIN))
     if boost > batch_factor:
@@ -250,9 +228,7 @@ def _choose_next_test(samples: GameSamples, settings: Settings) -> Choice[int]:
     return Choice(max(0, needed_draws - samples.untested_draws), "the gate cannot see the gain from fewer")
 
 
-def _choose_test_sims(samples: GameSamples, stage: Stage, schema: int) -> Choice[int]:
+def _choose_test_sims(samples: GameSamples, stage: Stage) -> Choice[int]:
     if not samples.has_champion or stage.test_sims == NET_SIMS:
         return Choice(NET_SIMS, "a young net needs the full search to meet the baselines")
-    if schema < RECIPE_SCHEMA:
-        return Choice(NET_SIMS, NOT_FINALIZED)
     return Choice(stage.test_sims, "a short search keeps the order of trained nets")

@@ -32,7 +32,7 @@ from ringrift_core.registry import (
     Trigger,
 )
 
-VERSION_MIN = 1  # events give an untrained net this version, because clients of 0.1.0 refuse version 0
+VERSION_MIN = 1  # the rollback history gives an untrained net this version
 
 
 class RollbackManager:

@@ -18,7 +18,6 @@ from managers.state.records.adopted_nets import BundledNet, is_bundled_net
 from managers.state.records.ladder_ratings import LadderRating
 from managers.state.records.learners import Learner, NetRecord, NetStatus
 from managers.state.records.rating_lookups import list_surviving_reigns, result_against_bundled
-from managers.state.schema import NotFinalizedError
 from ringrift_core.config.schema import Settings
 from ringrift_core.game.board_types import SHAPES
 from ringrift_core.game.config_key import ConfigKey
@@ -64,7 +63,7 @@ def lost_net_conditions(state: ClusterState, lost: Mapping[str, str]) -> Iterato
 
 def needs_bundled_net(state: ClusterState, game: str, settings: Settings) -> bool:
     """Whether the bundled net should become champion, because the game has none or a measurably weaker one."""
-    if settings.selfplay.bootstrap != "expert" or state.schema_version < BundledNet.SINCE:
+    if settings.selfplay.bootstrap != "expert":
         return False
     learner = with_valid_ratings(state).learner(game)
     if learner.champion is None:
@@ -103,15 +102,7 @@ def bundled_net_wait(state: ClusterState, game: str, settings: Settings) -> Cond
     learner = state.learner(game)
     if settings.selfplay.bootstrap != "expert" or learner.current is not None or learner.champion is not None:
         return None
-    if state.schema_version >= BundledNet.SINCE:
-        return wait_condition(game, "selfplay", "the bundled net is being installed")
-    return wait_condition(game, "selfplay", explain_pending_upgrade(state), is_stuck=True)
-
-
-def explain_pending_upgrade(state: ClusterState) -> str:
-    """Explain why a cluster with an earlier schema does not use the bundled nets, and what to do."""
-    alternative = "run `ringrift promote --model expert --game GAME`"
-    return str(NotFinalizedError("selfplay.bootstrap=expert", BundledNet.SINCE, state.schema_version, alternative))
+    return wait_condition(game, "selfplay", "the bundled net is being installed")
 
 
 def find_related_champion(state: ClusterState, game: str) -> tuple[str, str] | None:

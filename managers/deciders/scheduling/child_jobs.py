@@ -6,12 +6,11 @@ with their run (managers/state/records/jobs.py).
 
 from collections.abc import Mapping
 
-from managers.deciders.learning.retired_contests import RIVAL_NOT_NEEDED
 from managers.deciders.scheduling.ddp_groups import DdpGroupPlanner
 from managers.deciders.scheduling.training_limits import rank_helper_nodes
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job, JobStatus
-from managers.state.records.tasks import RivalTrainingTask, TrainingHelperTask
+from managers.state.records.tasks import TrainingHelperTask
 from managers.state.reducers.apply_command import derive_seed
 from ringrift_core.config.schema import Settings
 
@@ -23,9 +22,6 @@ FAILURES = frozenset({JobStatus.FAILED, JobStatus.LOST})
 
 def rank_nodes_for_child_job(state: ClusterState, settings: Settings, job: Job, now: float) -> Mapping[str, str]:
     """Map all members, the best first, to the reason why they may not run a child job, or to "" if they may."""
-    if isinstance(job.task, RivalTrainingTask):
-        return dict.fromkeys(state.members, RIVAL_NOT_NEEDED)
-
     failed_at: dict[str, float] = {}
     for past_job in state.jobs.recent_jobs(now - RANKED_LAST_S):
         if past_job.kind == "helper" and past_job.status in FAILURES and past_job.node is not None:

@@ -10,7 +10,6 @@ from managers.deciders.audit.trust import TrustPolicy
 from managers.deciders.decision import Decision, backoff_condition
 from managers.deciders.scheduling.cpu_trainers import find_dedicated_trainers
 from managers.deciders.scheduling.gauntlet_parts import PendingChunk, find_gauntlet_part_jobs, part_chunk
-from managers.deciders.scheduling.release_requirements import GetNodeSchemas, find_too_old_nodes
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
@@ -26,10 +25,9 @@ ChunksByGauntlet = Mapping[str, tuple[PendingChunk, ...]]  # by gauntlet job: ch
 class GauntletSplitter:
     """Decides which parts of gauntlets to queue and to cancel."""
 
-    def __init__(self, settings: Settings, scheduler: SelfplayScheduler, node_schemas: GetNodeSchemas = dict) -> None:
+    def __init__(self, settings: Settings, scheduler: SelfplayScheduler) -> None:
         self._settings = settings
         self._scheduler = scheduler
-        self._node_schemas = node_schemas
         self._trust = TrustPolicy.from_settings(settings)
 
     def decide(self, state: ClusterState, now: float, ahead: ChunksByGauntlet, unfit: Mapping[str, str]) -> Decision:
@@ -80,14 +78,12 @@ class GauntletSplitter:
     def _parts_max(self, state: ClusterState, job: Job, unfit: Mapping[str, str]) -> int:
         """How many parts may be active: one per other node with a spare core, at most `evaluation.split_max`."""
         running = state.jobs.assigned_by_node()
-        too_old = find_too_old_nodes(job.task, self._node_schemas())
         trainers = find_dedicated_trainers(state, self._settings)
         helpers = (
             member
             for member in state.members.values()
             if member.node != job.node
             and member.node not in unfit
-            and member.node not in too_old
             and member.node not in trainers
             and not self._trust.refusal_reason(member.origin, "part")
             and not _is_rental_on_other_games(member, job.game, running.get(member.node, ()))

@@ -36,7 +36,6 @@ from managers.deciders.scheduling.free_capacity import (
 from managers.deciders.scheduling.gpu_runs import nodes_without_gpu
 from managers.deciders.scheduling.job_resources import GB, gpu_slots, job_memory_bytes, process_memory_bytes, uses_gpu
 from managers.deciders.scheduling.node_selector import NodeSelector, RankedNode
-from managers.deciders.scheduling.release_requirements import GetNodeSchemas
 from managers.deciders.scheduling.selfplay_scheduler import GameAssignment, SelfplayScheduler
 from managers.deciders.scheduling.teams import is_open_ended, process_count
 from managers.deciders.scheduling.training_limits import RUN_S, rank_helper_nodes
@@ -69,13 +68,11 @@ class Dispatcher:
         settings: Settings,
         scheduler: SelfplayScheduler,
         quarantined: Callable[[], Mapping[str, str]] = dict,
-        node_schemas: GetNodeSchemas = dict,
     ) -> None:
         """`quarantined` gives members that may neither train nor evaluate for now, and why."""
         self._settings = settings
         self._scheduler = scheduler
         self._quarantined = quarantined
-        self._node_schemas = node_schemas
 
     def decide(
         self,
@@ -141,7 +138,7 @@ class Dispatcher:
         self, state: ClusterState, now: float, unfit: Mapping[str, str], machines: Mapping[str, ReportedCapacity]
     ) -> "JobPlacer":
         trust = TrustPolicy.from_settings(self._settings, self._quarantined())
-        selector = NodeSelector(state, unfit, trust, self._node_schemas())
+        selector = NodeSelector(state, unfit, trust)
         has_several_games = len(self._settings.active_games) > 1
         assigned_games = self._scheduler.assign_games_to_rentals(state, now, unfit) if has_several_games else {}
         return JobPlacer(

@@ -14,7 +14,6 @@ from types import MappingProxyType
 
 from managers.deciders.audit.trust import TRUST_SETTINGS, TrustPolicy, node_that_trained_net
 from managers.deciders.scheduling.job_resources import uses_gpu
-from managers.deciders.scheduling.release_requirements import find_too_old_nodes
 from managers.state.cluster_state import ClusterState
 from managers.state.field_bounds import sum_plausible_counts
 from managers.state.records import tasks
@@ -32,7 +31,6 @@ MATCHES = frozenset({"gauntlet", "part", "canary", "rating"})
 BLAMED = frozenset({JobStatus.FAILED, JobStatus.LOST})  # endings that lower a node's reliability
 OTHER_NODE_WAIT_S = 600.0  # a job waits this long for a node without a conflict of interest
 NO_UNFIT: Mapping[str, str] = MappingProxyType({})
-NO_SCHEMAS: Mapping[str, int] = MappingProxyType({})
 TRUST = TrustPolicy()
 
 
@@ -62,16 +60,11 @@ class NodeSelector:
         state: ClusterState,
         unfit: Mapping[str, str] = NO_UNFIT,
         trust: TrustPolicy = TRUST,
-        node_schemas: Mapping[str, int] = NO_SCHEMAS,
     ) -> None:
-        """`unfit` maps nodes that get no jobs to the reason; `trust` says who may train and evaluate.
-
-        `node_schemas` has the newest state schema that each node supports, which stands for its release.
-        """
+        """`unfit` maps nodes that get no jobs to the reason; `trust` says who may train and evaluate."""
         self._state = state
         self._trust = trust
         self._unfit = unfit
-        self._node_schemas = node_schemas
         self._records: dict[str, JobOutcomeCounts] = {}
         self._rates: dict[tuple[str, str], dict[str, list[float]]] = {}  # by kind of work and game, then by node
         self._helped: dict[str, int] = {}  # by gauntlet: games that other nodes have played
@@ -127,8 +120,6 @@ class NodeSelector:
         reasons = {
             node: by_origin[member.origin] for node, member in self._state.members.items() if by_origin[member.origin]
         }
-        for node, reason in find_too_old_nodes(job.task, self._node_schemas).items():
-            reasons.setdefault(node, reason)
 
         # A quarantined guest is always refused, but an own node only if another one can do the job.
         for node, reason in self._trust.doubted.items():

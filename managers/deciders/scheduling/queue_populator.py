@@ -2,7 +2,7 @@
 
 Selfplay jobs run until they are cancelled: when their time is up and another configuration is behind its share, when
 the first net is ready, when their settings change, or when another job needs the core. Their node gives them each new
-net while they run. Nodes of older versions do not, so a job also ends when its first net has long been outdated.
+net while they run. A job also ends when its first net has long been outdated.
 
 In a large cluster a job has many cores (teams.py). Such a team is sized for a machine's free capacity,
 and is cancelled if that is gone before it starts. Rented machines have teams too, and play only the

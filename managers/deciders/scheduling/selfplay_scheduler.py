@@ -17,7 +17,7 @@ from dataclasses import dataclass, replace
 from itertools import chain, islice, takewhile
 from math import ceil
 
-from managers.deciders.decision import backoff_condition, failure_streak, wait_condition
+from managers.deciders.decision import backoff_condition, wait_condition
 from managers.deciders.learning.measured_gains import elo_gain_per_hour
 from managers.deciders.learning.recipe import current_plan
 from managers.deciders.learning.starting_net import bundled_net_wait
@@ -218,15 +218,7 @@ class SelfplayScheduler:
             and learner.current is None
             and learner.untrained_data.games >= max(1, selfplay.bootstrap_games)
             and self._training.data_shortage_reason(state, game, now) is None
-            and not self._may_have_lost_games(state, game, now)
         )
-
-    def _may_have_lost_games(self, state: ClusterState, game: str, now: float) -> bool:
-        """Whether training is pausing after a failure that may be due to lost games, which schema 1 cannot record."""
-        if state.schema_version >= 2:
-            return False
-        streak = failure_streak(state, game, "training")
-        return streak.cause is None and streak.backoff_left_s(now, self._settings.safety.max_consecutive_failures) > 0
 
     def choose_model(self, state: ClusterState, game: str) -> str:
         """The player of a configuration's selfplay: its current net; before there is one, "heuristic" or "random"."""

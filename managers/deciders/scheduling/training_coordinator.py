@@ -26,11 +26,10 @@ from managers.deciders.scheduling.training_limits import (
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
-from managers.state.records.jobs import Job, JobStatus
+from managers.state.records.jobs import JobStatus
 from managers.state.records.learners import Learner, NetRecord, NetStatus
 from managers.state.records.tasks import TrainingTask
 from managers.state.reducers.apply_command import derive_seed
-from managers.state.schema import RECIPE_SCHEMA, NotFinalizedError
 from ringrift_core.config.hyperparameters import PASSES_LIMIT
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError
@@ -117,14 +116,13 @@ class TrainingCoordinator:
         learner = state.learner(game)
         parent = learner.nets.get(learner.player or "")
         samples = count_samples(state, game)
-        plan = plan_game(samples, self._settings, state.schema_version)
+        plan = plan_game(samples, self._settings)
 
         size: str | None = plan.size.value
         if grown is not None:
             size = grown if parent is None else growth.validate_larger_size(game, parent, grown)
         elif parent is not None and (size == parent.arch or not _may_grow(state, game, plan.size.value)):
             size = None
-        growth.require_known_size(state, size)
 
         seed = derive_seed(f"{self._settings.seed}/training/{game}", len(learner.nets))
         task = self.build_task(learner, parent, size, StepsAndBatch(plan.steps.value, plan.batch.value), seed)
@@ -141,18 +139,14 @@ class TrainingCoordinator:
             "sized_for": sized_for,
             "gate": gauntlet_options(self._settings, plan.test_sims.value) if self._tests_every_net else None,
         }
-        return _downgrade_for_schema(state, task.model_copy(update=changes))
-
-    def rival_task(self, state: ClusterState, job: Job) -> None:
-        """Return None, because no rival net is trained. Programs written for 0.4.0 may call this method."""
+        return task.model_copy(update=changes)
 
     def distillation_task(self, state: ClusterState, game: str, size: str) -> TrainingTask:
         """Plan the training of a small net from scratch. Raise PreconditionError if there are too few games."""
         seed = derive_seed(f"{self._settings.seed}/distillation/{game}", state.seq)
         batch = self._settings.training.batch_size
         run = StepsAndBatch(0, BATCH_MIN if batch == "auto" else batch)
-        task = self.build_task(state.learner(game), None, size, run, seed)
-        return _downgrade_for_schema(state, task)
+        return self.build_task(state.learner(game), None, size, run, seed)
 
     def build_task(
         self,
@@ -161,8 +155,6 @@ class TrainingCoordinator:
         size: str | None,
         run: StepsAndBatch,
         seed: int,
-        *,
-        warmup: bool = True,  # noqa: ARG002 - programs of 0.5.0 may pass it; the plan now lowers the rate
     ) -> TrainingTask:
         """Build a task from the settings alone. `parent` None trains a new net; `size` None keeps the parent's."""
         training = self._settings.training
@@ -184,8 +176,8 @@ class TrainingCoordinator:
         )
 
         learning_rate = training.learning_rate * (1.0 if parent is None else LATER_RATE)
-        # The age of the games is checked before a run is queued. Nodes up to 0.5.0 would check it again when the
-        # run starts, and fail it if the cluster was switched off meanwhile.
+        # The age of the games is checked before a run is queued. The run must not check it again, because the
+        # cluster may have been switched off meanwhile.
         overrides: dict[str, Any] = {"learning_rate": learning_rate, "passes": passes, "max_age_hours": 0.0}
         return TrainingTask(
             game=learner.game,
@@ -198,7 +190,6 @@ class TrainingCoordinator:
             batch=run.batch,
             ema=training.ema_decay,
             save_every=training.save_every,
-            net_version=training.net_version,
             precision=training.precision,
             **training.hyperparameters | overrides,
         )
@@ -214,7 +205,7 @@ class TrainingCoordinator:
             )
         try:
             self.training_task(state, game)
-        except (RulesError, NotFinalizedError) as error:
+        except RulesError as error:
             return str(error)
         return None
 
@@ -261,11 +252,6 @@ class TrainingCoordinator:
         """Whether each net has its gauntlet as soon as it is trained; else FeedbackLoopController decides which."""
         return self._settings.evaluation.time_share >= FULL_TIME_SHARE and not self._settings.promotion.skip_gauntlet
 
-    def games_needed_and_new(self, learner: Learner) -> tuple[int, int]:
-        """How many games the next run needs, and how many have come since the last one. For programs of 0.5.0."""
-        state = ClusterState(learners={learner.game: learner})
-        return current_plan(state, self._settings, learner.game).run_games.value, learner.untrained_data.games
-
     def _next_run_at(self, state: ClusterState, game: str) -> float:
         """The earliest time for the next run, by the settings and by the traffic that a new net causes."""
         training = self._settings.training
@@ -286,10 +272,3 @@ def _may_grow(state: ClusterState, game: str, size: str) -> bool:
         if job.status is JobStatus.FAILED and job.task.kind == "training" and job.task.size == size:
             return False
     return not failure_streak(state, game, "training").count
-
-
-def _downgrade_for_schema(state: ClusterState, task: TrainingTask) -> TrainingTask:
-    """Leave out what the members of a cluster that is not finalized may be unable to read."""
-    if state.schema_version < RECIPE_SCHEMA:
-        task = task.model_copy(update={"window": 0})
-    return task if state.schema_version >= 2 else task.model_copy(update={"net_version": 1, "sized_for": None})

@@ -13,17 +13,14 @@ from managers.deciders.scheduling.child_jobs import CHILD_PRIORITY, FAILURES
 from managers.deciders.scheduling.ddp_groups import SLOW_PAUSE_S, DdpGroupPlanner, gpus_used_for_batch
 from managers.deciders.scheduling.training_limits import (
     diloco_group_size,
-    diloco_machines_max,
     mark_silent_as_draining,
-    trainers_max,
 )
 from managers.runtime.condition import Condition, ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue
 from managers.state.records.jobs import Job, JobEndCause, JobStatus, SoloTrainingTime, assigned_helpers
-from managers.state.records.tasks import TrainingChildTask, TrainingEngine, TrainingHelperTask, TrainingTask
+from managers.state.records.tasks import TrainingEngine, TrainingHelperTask, TrainingTask
 from managers.state.reducers.apply_command import derive_seed
-from managers.state.schema import FINALIZE_COMMAND
 from ringrift_core.config.schema import Settings
 
 HELPERS_MAX = 32  # most helper jobs for one net of a run, replacements included
@@ -114,7 +111,7 @@ def _queue_missing_helpers(state: ClusterState, settings: Settings, run: Job, pa
 def _enqueue_helper(run: Job, pace: SoloTrainingTime, plan: DistributedTrainingPlan, rank: int, number: int) -> Enqueue:
     """Build the command that queues a helper. DDP ranks split the same batches, while DiLoCo helpers draw their own."""
     assert isinstance(run.task, TrainingTask), "only training jobs have a pace"
-    changes: dict[str, object] = {"parent": None, "gate": None, "rival_size": None, "size": pace.size}
+    changes: dict[str, object] = {"parent": None, "gate": None, "size": pace.size}
     if plan.engine == "diloco":
         changes |= {"seed": derive_seed(f"{run.id}/{number}", run.fence), "steps": ceil(run.task.steps / plan.machines)}
     task = TrainingHelperTask(
@@ -146,14 +143,6 @@ def describe_group(state: ClusterState, settings: Settings, run: Job) -> str:
 def undersized_group_conditions(state: ClusterState, settings: Settings, now: float) -> Iterator[Condition]:
     """Report that training uses fewer machines than the settings call for."""
     cidr = None if settings.training.machines == 1 else settings.training.trusted_network
-    if state.schema_version < TrainingChildTask.SINCE:
-        if cidr or trainers_max(state, settings) > 1:
-            is_shared = cidr or diloco_machines_max(state, settings) > 1
-            effect = "train alone" if is_shared else "train no larger net beside the loop"
-            text = f"until the upgrade is finalized, upgraded nodes {effect}"
-            remedy = f"upgrade all nodes, then run `{FINALIZE_COMMAND}`"
-            yield Condition(type=ConditionType.SHARED_TRAINING_DEGRADED, message=text, remedy=remedy)
-        return
 
     if cidr is None:
         return

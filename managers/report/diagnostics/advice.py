@@ -16,7 +16,6 @@ from managers.report.diagnostics.problems import (
     RENTAL_ENDED,
     find_rental_idleness,
     join_reasons,
-    own_conditions,
 )
 from managers.report.diagnostics.slow_machines import main_slowdown_cause
 from managers.report.status_lists import FINDING_KINDS
@@ -24,7 +23,6 @@ from managers.report.status_records import NodeRow, NodeStatus
 from managers.report.text_format import add_period, as_sentence, count_with_noun, join_names, spell_number, upper_first
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.records.tasks import NET_FREE_EVALUATORS
-from managers.state.schema import BUNDLED_START_SCHEMA
 
 ADVICE_MAX = 20  # a response has at most this many rows
 MEMBER_ROW = "member"  # the kind of the rows for conditions that members forwarded
@@ -96,19 +94,16 @@ def build_advice(status: NodeStatus, machines: Sequence[NodeRow] = ()) -> Advice
     """
     entries = list_problems(status, machines)
     rows = tuple(entry.row for entry in entries)
-    hints = [condition.summary for condition in own_conditions(status, ConditionType.UPGRADE_PENDING)]
-    if is_starting_from_scratch(status):
-        hints.append(FROM_SCRATCH_HINT)
+    hints = (FROM_SCRATCH_HINT,) if is_starting_from_scratch(status) else ()
     headline = choose_headline(status, entries)
     omitted_count = max(0, len(rows) - ADVICE_MAX)
-    return Advice(at=status.at, headline=headline, advice=rows[:ADVICE_MAX], more=omitted_count, hints=tuple(hints))
+    return Advice(at=status.at, headline=headline, advice=rows[:ADVICE_MAX], more=omitted_count, hints=hints)
 
 
 def is_starting_from_scratch(status: NodeStatus) -> bool:
     """Whether a game has no net yet, although it could start from the bundled one."""
     players = (game.selfplay_with for game in status.games if game.champion is None and not game.paused)
-    has_game_without_net = any(player in NET_FREE_EVALUATORS for player in players)
-    return has_game_without_net and status.schema_version >= BUNDLED_START_SCHEMA
+    return any(player in NET_FREE_EVALUATORS for player in players)
 
 
 def build_advice_rows(status: NodeStatus, machines: Sequence[NodeRow] = ()) -> tuple[AdviceRow, ...]:

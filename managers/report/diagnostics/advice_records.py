@@ -50,7 +50,7 @@ class Advice(StateRecord):
     headline: Headline
     advice: tuple[AdviceRow, ...]
     more: int  # number of rows that were left out
-    # suggestions while nothing is wrong; left out if empty, since earlier releases reject the field
+    # suggestions while nothing is wrong; left out if empty
     hints: tuple[Line, ...] = Field(default=(), exclude_if=lambda hints: not hints)
 
     @property

@@ -230,8 +230,6 @@ def _is_recent_champion(champion: ChampionStatus, now: float) -> bool:
 
 
 def _has_improved_recently(champion: ChampionStatus, now: float) -> bool:
-    if champion.plateau_since is None:  # nodes of 0.4.0 do not report gains
-        return champion.kind == "gate" and _is_recent_champion(champion, now)
     return champion.improved_at is not None and now - champion.improved_at < RECENT_S
 
 

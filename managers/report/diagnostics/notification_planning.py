@@ -7,7 +7,7 @@ message nor forgets to resolve it, with or without a quorum.
 from collections.abc import Callable, Iterable, Iterator
 from typing import Annotated, Literal, NamedTuple
 
-from pydantic import ConfigDict, Field
+from pydantic import Field
 
 from managers.report.diagnostics.incident_debouncing import IncidentChange, IncidentTracker, summarize_changes
 from managers.runtime.condition import Condition, Severity, sort_by_severity
@@ -30,8 +30,6 @@ Delay = Callable[[Condition], float | None]
 
 class NotificationLogEntry(StateRecord):
     """What a receiver knows about one topic: a type of condition, or the champion of a game."""
-
-    model_config = ConfigDict(extra="ignore")  # later releases may add fields
 
     at: Time = 0.0  # when two logs are merged, the entry with the later time is kept
     firing: tuple[Condition, ...] = ()  # the conditions that the receiver was told about and still considers open

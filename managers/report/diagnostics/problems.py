@@ -15,7 +15,6 @@ from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.health import HEALTHY_STATES
 from managers.runtime.unschedulable_reasons import INSUFFICIENT_MEMORY, INTENDED, SILENT, infer_reason_code
 from managers.state.records.members import CLOCK_SESSION_MIN
-from managers.state.schema import FINALIZE_HINT
 
 RECENT_S = 6 * 3600.0  # a game that goes this long without a measured gain in strength has reached a plateau
 LEARNING = frozenset({"selfplay", "training", "gauntlet", "promotion"})  # without these a game learns nothing new
@@ -47,7 +46,6 @@ def derive_conditions(status: NodeStatus, waits: Sequence[Condition] = ()) -> tu
         *_check_offline_shards(status),
         *_check_paused_rollbacks(status),
         *_check_services(status),
-        *_check_pending_upgrade(status),
         *_check_no_net_baseline(status),
     )
 
@@ -221,14 +219,6 @@ def _check_gpu_waste(status: NodeStatus) -> Iterator[Condition]:
     if efficiency is not None and efficiency.needs_attention:
         yield Condition(
             type=ConditionType.GPU_TIME_WASTED, message=efficiency.text, detail=efficiency.why, remedy=efficiency.remedy
-        )
-
-
-def _check_pending_upgrade(status: NodeStatus) -> Iterator[Condition]:
-    if status.can_finalize:
-        message, _, remedy = FINALIZE_HINT.partition(". ")
-        yield Condition(
-            type=ConditionType.UPGRADE_PENDING, severity=Severity.INFO, message=f"{message}.", remedy=remedy
         )
 
 

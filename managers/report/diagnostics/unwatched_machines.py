@@ -21,11 +21,9 @@ def find_unwatched_machines(ledger: Ledger, now: float, *, has_no_renter: bool) 
     if not machines:
         return
 
-    known_deadlines = [rental.deadline for rental in machines if rental.deadline is not None]
-    if len(known_deadlines) < len(machines):
-        outlook = "Machines of an earlier release keep running for as long as any of your nodes does."
-    elif max(known_deadlines) > now:
-        outlook = f"Without a renewal, the last deadline passes in {format_duration(max(known_deadlines) - now)}."
+    last_deadline = max((rental.deadline or now) for rental in machines)
+    if last_deadline > now:
+        outlook = f"Without a renewal, the last deadline passes in {format_duration(last_deadline - now)}."
     else:
         outlook = "All deadlines have passed, but the provider has not confirmed that nothing is left."
     errors = [f"{name}: {account.trouble}." for name, account in ledger.accounts.items() if account.trouble]

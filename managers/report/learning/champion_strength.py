@@ -15,7 +15,6 @@ from managers.state.records.ladder_ratings import RatingTask
 # Once a command has reached its goal of champions, it waits at most this long for their ratings.
 RATING_WAIT_MAX_S = 1800.0
 UNRATED_TEXTS = {  # by `unrated_reason`; each text follows the champion's name in a sentence
-    "UpgradePending": "will be rated against the bundled net once the upgrade is finalized",
     "Paused": "will be rated once its game is resumed",
     "Halted": "will be rated once jobs are resumed",
     "NotRunning": "will be rated once the node is running",
@@ -40,8 +39,6 @@ def explain_missing_rating(state: ClusterState, status: NodeStatus, game: GameSt
 
 def _find_unrated_reasons(state: ClusterState, status: NodeStatus, game: GameStatus) -> Iterator[str]:
     """Yield the reasons why a champion is not rated yet, the most important first."""
-    if state.schema_version < RatingTask.SINCE:
-        yield "UpgradePending"
     if game.paused:
         yield "Paused"
     if state.halt is not None:

@@ -13,7 +13,7 @@ CSV_COLUMNS = (
     *(f"validation_{name}" for name in LOSSES), "elo", "elo_margin", "games", "job", "version", "sha256", "arch",
     "batch",
 )  # fmt: skip
-# These columns come last, so that the columns of earlier releases keep their positions.
+# These columns come last, because programs may read the others by position.
 LADDER_COLUMNS = ("vs_bundled", "elo_scale", "elo_bound", "old_scale_elo")
 Scalars = tuple[int, float, Mapping[str, object]]  # TensorBoard's step, unix seconds, values by tag
 

@@ -17,7 +17,7 @@ from managers.deciders.learning.evaluation_budget import (
     learning_owed_s,
 )
 from managers.deciders.learning.game_samples import count_samples
-from managers.deciders.learning.recipe import BATCH_MIN, YOUNG, current_plan, plan_due_run
+from managers.deciders.learning.recipe import BATCH_MIN, current_plan, plan_due_run
 from managers.jobs.progress_estimator import MatchupLengthForecast, gauntlet_opponent_roles
 from managers.report.learning.selfplay_turns import SelfplayTurns, measure_sample_core_s
 from managers.state.cluster_state import ClusterState
@@ -28,6 +28,7 @@ from ringrift_core.game.board_types import SHAPES
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.geometry import list_cells
 from ringrift_core.players.names import NET_SIMS
+from ringrift_core.training.stages import YOUNG
 
 RUN_OVERHEAD_S = 10.0  # about what a job takes to begin and to end
 RANGE_SAMPLES_MIN = 3  # this many measurements are enough to give a range

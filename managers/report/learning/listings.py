@@ -76,7 +76,7 @@ class NetIndex:
                 game=game,
                 sha256=sha256,
                 name=name,
-                version=versions.listed.get(sha256),
+                version=versions.generations.get(sha256),
                 role=net_role(learner, sha256),
                 at=versions.stored[sha256].registered_at.timestamp() if net is None else net.at,
                 note="" if net is None else net.note,
@@ -171,9 +171,9 @@ def _build_model_row(learner: Learner, sha256: str, versions: NetVersionResolver
 
     return ModelRow(
         game=learner.game,
-        version=versions.listed.get(sha256),
+        version=versions.generations.get(sha256),
         generation=versions.generations[sha256],
-        registry_version=versions.registered.get(sha256),
+        registry_version=None if registry_entry is None else registry_entry.version,
         sha256=sha256,
         status="registered" if net is None else net.status.value,
         role=net_role(learner, sha256),

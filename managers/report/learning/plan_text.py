@@ -2,13 +2,12 @@
 
 from managers.deciders.learning.game_samples import GameSamples
 from managers.deciders.learning.recipe import plan_due_run
-from managers.state.schema import SCHEMA_NEWEST
 from ringrift_core.config.schema import Settings
 
 
-def describe_plan(samples: GameSamples, settings: Settings, schema: int = SCHEMA_NEWEST) -> tuple[str, ...]:
+def describe_plan(samples: GameSamples, settings: Settings) -> tuple[str, ...]:
     """Return a line for each value of a plan, with its reason. The run is shown as it will be when it is due."""
-    plan = plan_due_run(samples, settings, schema)
+    plan = plan_due_run(samples, settings)
     lines = (
         ("search: version {}", plan.search_version),
         ("simulations: {:,}", plan.sims),

@@ -42,7 +42,7 @@ class ModelRow(StateRecord):
     name: str = ""  # given by a user, and unique in the cluster
     note: str = ""
     vs_bundled: BundledNetResult | None = None
-    elo_scale: EloScale = "old"  # the same for all nets of a game; nodes of 0.4.0 send none
+    elo_scale: EloScale = "old"  # the same for all nets of a game
     elo_bound: EloBound | None = None
     old_scale_elo: float | None = None  # set once the game is rated on the ladder
 
@@ -91,7 +91,7 @@ class GateReport(StateRecord):
     reason: Line
     at: float  # when it ended, unix seconds
     rows: tuple[GateMatchup, ...]
-    # Played after `rows`, and listed separately because older clients reject unknown opponents.
+    # Played after `rows`.
     ablations: tuple[GateAblation, ...] = ()
 
 

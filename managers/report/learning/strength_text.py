@@ -17,7 +17,7 @@ def describe_strength(champion: ChampionStatus, name: str = "") -> str:
     result = champion.unrated_text if champion.vs_bundled is None else champion.vs_bundled.summary
     clause = f"{name or champion_label(champion)} {result}".rstrip()
     if champion.elo is None:
-        return clause if result else f"{clause}, not rated yet"  # nodes of 0.4.0 give no reason
+        return clause if result else f"{clause}, not rated yet"
     clause += f", Elo {format_champion_elo(champion)}"
     verdict = champion.verdict
     if verdict is None or not verdict.figures:

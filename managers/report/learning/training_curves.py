@@ -4,7 +4,7 @@ from managers.rental.spending_history import SpendingHistory
 from managers.state.cluster_state import ClusterState
 from managers.state.records.base import StateRecord
 from managers.state.records.ladder_ratings import LadderRating
-from managers.state.records.run_history import LossSample, RunRecord, RunSummary, rebuild_history
+from managers.state.records.run_history import LossSample, RunRecord, RunSummary
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloBound, EloScale
 
 
@@ -23,7 +23,7 @@ class TrainingRunRow(RunSummary):
     dollars: float | None
     curve: tuple[LossPoint, ...]
     vs_bundled: BundledNetResult | None = None
-    elo_scale: EloScale = "old"  # the same for all runs of a game; nodes of 0.4.0 send none
+    elo_scale: EloScale = "old"  # the same for all runs of a game
     elo_bound: EloBound | None = None
     old_scale_elo: float | None = None  # set once the game is rated on the ladder
 
@@ -38,7 +38,7 @@ class LearningCurves(StateRecord):
 def build_learning_curves(state: ClusterState, game: str, spending: SpendingHistory) -> LearningCurves:
     """Build the learning curves of a game. It may read all finished jobs, so call it in a thread."""
     learner = state.learner(game)
-    history = learner.history or rebuild_history(state.jobs.finished.values(), game)
+    history = learner.history
     runs = [_build_run_row(run, spending) for run in history]
     if learner.elo_scale == "ladder":
         runs = [_move_to_ladder(run, learner.ladder_ratings.get(run.sha256)) for run in runs]

@@ -141,7 +141,7 @@ class ClusterSummary(StateRecord):
     cost: CostSummary
     recommendation: Recommendation
     games: tuple[GameSummary, ...]
-    progress: ProgressSummary | None = None  # nodes of 0.5.0 send none
+    progress: ProgressSummary | None = None
 
 
 def parse_period(period: str) -> float | None:

@@ -3,15 +3,12 @@
 from managers.state.records.base import StateRecord, append_bounded
 from managers.state.records.ladder_ratings import LadderRating
 from managers.state.records.learners import REIGNS_MAX, Learner, Reign
-from managers.state.schema import BUNDLED_START_SCHEMA
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloEstimate, ExpertName
 from ringrift_core.game.config_key import ConfigKey
 
 
 class BundledNet(StateRecord, EloEstimate):
     """A bundled net's line of the ladder. Commands carry it, because other releases may have other nets."""
-
-    SINCE = BUNDLED_START_SCHEMA
 
     name: ExpertName
 

@@ -1,6 +1,6 @@
 """The base class and the field types of all records in the replicated state and its commands."""
 
-from typing import Annotated, ClassVar
+from typing import Annotated, Any
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field
 
@@ -16,7 +16,11 @@ class StateRecord(BaseModel):
     """A part of the state or of a command: immutable, validated, without unknown fields."""
 
     model_config = ConfigDict(frozen=True, extra="forbid", allow_inf_nan=False)
-    SINCE: ClassVar[int] = 1  # the schema version that adds this kind of record
+
+
+def optional_field(default: object) -> Any:  # noqa: ANN401 - like `Field`, it stands for a value of any type
+    """Declare a field that is not written at its default, which therefore must never change."""
+    return Field(default=default, exclude_if=lambda value: value == default)
 
 
 def validate_game(value: str) -> str:
@@ -57,5 +61,5 @@ Count = Annotated[int, Field(ge=0, lt=1 << 62)]
 # Clamps a number to a `Count`, because voters accept larger ones.
 Saturated = AfterValidator(lambda number: min(number, COUNT_MAX))
 Time = Annotated[float, Field(ge=0, lt=1e12)]  # unix seconds, by the proposer's clock
-SearchVersion = Annotated[int, Field(ge=1, le=2)]  # a further version needs a new schema
+SearchVersion = Annotated[int, Field(ge=1, le=2)]
 Elo = Annotated[float, Field(ge=-ELO_MAX, le=ELO_MAX)]

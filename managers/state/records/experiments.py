@@ -98,8 +98,6 @@ class AdoptedVariant(StateRecord):
 class Experiment(StateRecord):
     """An experiment, running or ended."""
 
-    SINCE = 2
-
     id: Count
     plan: ExperimentPlan
     created_at: Time

@@ -16,9 +16,8 @@ from pydantic import Field
 
 from managers.state.identity_cache import cache_by_identity
 from managers.state.records import tasks
-from managers.state.records.base import Count, Name, StateRecord, Text, Time, append_bounded
+from managers.state.records.base import Count, Name, StateRecord, Text, Time, append_bounded, optional_field
 from managers.state.refusals import CommandRefused, RefusalCode
-from managers.state.schema import field_added_in_schema
 from ringrift_core.config.field_types import NetSize
 
 FINISHED_MAX = 10_000  # ended jobs that the state remembers
@@ -60,8 +59,6 @@ ASSIGNED = frozenset({JobStatus.LEASED, JobStatus.RUNNING})
 class SoloTrainingTime(StateRecord):
     """What a training run has measured in its first steps; it determines how many helpers the run gets."""
 
-    SINCE = 2
-
     size: NetSize  # of the net that is being trained
     alone_s: Annotated[float, Field(ge=0, le=1e12)]  # time that the remaining steps would take without helpers
 
@@ -86,12 +83,12 @@ class Job(StateRecord):
     ended_at: Time | None = None
     outcome: tasks.JobOutcome | None = None
     reason: Text = ""  # why a command requeued or ended the job; show it with `describe_job_end_reason`
-    cause: JobEndCause | None = field_added_in_schema(2, None)
-    exhausted_node: Name | None = field_added_in_schema(2, None)  # while queued: where it last ran out of memory
+    cause: JobEndCause | None = optional_field(None)
+    exhausted_node: Name | None = optional_field(None)  # while queued: where it last ran out of memory
     # What a training job has measured in its present assignment.
-    pace: SoloTrainingTime | None = field_added_in_schema(2, None)
-    pinned_node: Name | None = field_added_in_schema(2, None)  # the only node that may run it, at a user's request
-    journal_node: Name | None = field_added_in_schema(3, None)  # where a job of JOURNALED_KINDS last started
+    pace: SoloTrainingTime | None = optional_field(None)
+    pinned_node: Name | None = optional_field(None)  # the only node that may run it, at a user's request
+    journal_node: Name | None = optional_field(None)  # where a job of JOURNALED_KINDS last started
 
     @property
     def kind(self) -> str:
@@ -207,12 +204,12 @@ def assign(jobs: JobTable, job: str, *, node: str, session: int, fence: int, now
     return _update_job(jobs, record, status=JobStatus.LEASED, node=node, session=session, fence=fence, **NO_REASON)
 
 
-def start(jobs: JobTable, job: str, fence: int, now: float, schema: int = 1) -> JobTable:
+def start(jobs: JobTable, job: str, fence: int, now: float) -> JobTable:
     """Mark a leased job as running."""
     record = require_assigned(jobs, job, fence)
     if record.status is not JobStatus.LEASED:
         raise CommandRefused(RefusalCode.JOB_NOT_LEASED, job=job, status=record.status)
-    journal_node = record.node if schema >= 3 and record.kind in JOURNALED_KINDS else None
+    journal_node = record.node if record.kind in JOURNALED_KINDS else None
     return _update_job(jobs, record, status=JobStatus.RUNNING, started_at=now, journal_node=journal_node)
 
 

@@ -4,8 +4,7 @@ from typing import Annotated, Literal, Self
 
 from pydantic import Field, model_validator
 
-from managers.state.records.base import Count, Digest, Game, Name, StateRecord, Time
-from managers.state.schema import VERDICT_SCHEMA, field_added_in_schema
+from managers.state.records.base import Count, Digest, Game, Name, StateRecord, Time, optional_field
 from ringrift_core.evaluation.ratings.estimates import EloEstimate, ExpertName, NetStrength, StrangerResult
 
 LINKS_MAX = 2  # most former champions that one rating job plays against
@@ -15,23 +14,17 @@ BASELINES_MAX = 3
 class RatingLink(StateRecord, EloEstimate):
     """A former champion that extends the ladder upward."""
 
-    SINCE = 3
-
     sha256: Digest
 
 
 class RatingBaseline(StateRecord, NetStrength):
     """An earlier net over which a gain would count."""
 
-    SINCE = VERDICT_SCHEMA
-
     sha256: Digest | None  # None for a bundled net that has never been champion
 
 
 class RatingTask(StateRecord):
     """Rate a champion in fresh games."""
-
-    SINCE = 3
 
     kind: Literal["rating"] = "rating"
     game: Game
@@ -42,11 +35,9 @@ class RatingTask(StateRecord):
     quick: bool = False  # play only the bundled net, unless that gives only a bound
     no_net_baseline: bool  # False: the gate has shown that the net beats the search without a net
     seed: Count
-    baselines: Annotated[tuple[RatingBaseline, ...], Field(max_length=BASELINES_MAX)] = field_added_in_schema(
-        VERDICT_SCHEMA, ()
-    )
-    long_match_games: Annotated[int, Field(ge=0, le=2000)] = field_added_in_schema(VERDICT_SCHEMA, 0)
-    stranger_games: Annotated[int, Field(ge=0, le=4000)] = field_added_in_schema(VERDICT_SCHEMA, 0)
+    baselines: Annotated[tuple[RatingBaseline, ...], Field(max_length=BASELINES_MAX)] = optional_field(())
+    long_match_games: Annotated[int, Field(ge=0, le=2000)] = optional_field(0)
+    stranger_games: Annotated[int, Field(ge=0, le=4000)] = optional_field(0)
 
     @property
     def net_digests(self) -> list[str | None]:
@@ -58,13 +49,9 @@ class RatingTask(StateRecord):
 class RatingResult(StateRecord, NetStrength):
     """What a rating job has measured."""
 
-    SINCE = 3
-
-    vs_strangers: StrangerResult | None = field_added_in_schema(VERDICT_SCHEMA, None)
+    vs_strangers: StrangerResult | None = optional_field(None)
     # What the strangers won against the task's baselines, if they had not met them before.
-    baseline_strangers: Annotated[dict[Digest, StrangerResult], Field(max_length=BASELINES_MAX)] = (
-        field_added_in_schema(VERDICT_SCHEMA, {})
-    )
+    baseline_strangers: Annotated[dict[Digest, StrangerResult], Field(max_length=BASELINES_MAX)] = optional_field({})
 
 
 class RatingOutcome(RatingResult):
@@ -84,4 +71,4 @@ class LadderRating(RatingResult):
 
     at: Time
     node: Name | None  # the node that played the games
-    is_first: bool = field_added_in_schema(VERDICT_SCHEMA, default=False)  # only a first one is ever repeated
+    is_first: bool = optional_field(default=False)  # only a first one is ever repeated

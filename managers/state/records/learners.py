@@ -26,16 +26,16 @@ from managers.state.records.base import (
     Text,
     Time,
     append_bounded,
+    optional_field,
 )
 from managers.state.records.jobs import Job, JobEndCause, JobStatus
 from managers.state.records.ladder_ratings import LadderRating, RatingOutcome
-from managers.state.records.run_history import RunHistory, apply_ratings
+from managers.state.records.run_history import RunHistory
 from managers.state.refusals import CommandRefused, RefusalCode
-from managers.state.schema import VERDICT_SCHEMA, field_added_in_schema
 from ringrift_core.config.field_types import NetSize
 from ringrift_core.config.settings_sections import SyncStrategyName
 from ringrift_core.evaluation.elo_conversion import elo_to_win_rate
-from ringrift_core.evaluation.ratings.estimates import ELO_MAX, EloScale
+from ringrift_core.evaluation.ratings.estimates import EloScale
 from ringrift_core.game.config_key import ConfigKey
 
 NETS_MAX = 2_000  # candidates that are remembered per configuration
@@ -62,8 +62,6 @@ class NetStatus(StrEnum):
 class AbortedGauntlet(StateRecord):
     """A gauntlet job that ended without a verdict."""
 
-    SINCE = 2
-
     job: Name
     status: JobStatus
     cause: JobEndCause | None
@@ -72,11 +70,9 @@ class AbortedGauntlet(StateRecord):
 class UserEloBaseline(StateRecord):
     """The part of a user's `set_baseline` metrics that later ratings are compared with."""
 
-    SINCE = 2
-
     elo: Elo | None  # None if the metrics have no Elo
-    search: SearchVersion = field_added_in_schema(2, 1)  # search version of the ratings when the baseline was set
-    scale: EloScale = field_added_in_schema(3, "old")
+    search: SearchVersion = optional_field(1)  # search version of the ratings when the baseline was set
+    scale: EloScale = optional_field("old")
 
 
 class NetRecord(StateRecord):
@@ -94,13 +90,13 @@ class NetRecord(StateRecord):
     gauntlet: Stem | None = None  # the stem of the result file of its latest gauntlet
     against: Digest | None = None  # the champion that it played in that gauntlet
     reason: Text = ""  # the message of its gauntlet or rollback; show it with `net_status_reason`
-    aborted: AbortedGauntlet | None = field_added_in_schema(2, None)  # cleared by the next gauntlet or a rollback
-    arch: NetSize = field_added_in_schema(2, "nano")  # as its checkpoint names it
-    user_baseline: UserEloBaseline | None = field_added_in_schema(2, None)
-    name: str = field_added_in_schema(2, "")  # given by a user, like the note (net_labels.py)
-    note: str = field_added_in_schema(2, "")
+    aborted: AbortedGauntlet | None = optional_field(None)  # cleared by the next gauntlet or a rollback
+    arch: NetSize = optional_field("nano")  # as its checkpoint names it
+    user_baseline: UserEloBaseline | None = optional_field(None)
+    name: str = optional_field("")  # given by a user, like the note (net_labels.py)
+    note: str = optional_field("")
     # Its win rate against the champion named in `against`.
-    champion_share: tasks.Share | None = field_added_in_schema(3, None)
+    champion_share: tasks.Share | None = optional_field(None)
 
 
 class Reign(StateRecord):
@@ -109,13 +105,13 @@ class Reign(StateRecord):
     sha256: Digest
     seq: Count  # the seq of the command that began the reign, which identifies it
     at: Time
-    kind: Literal["gate", "manual", "rollback", "bundled"]  # "bundled" needs schema 3
+    kind: Literal["gate", "manual", "rollback", "bundled"]
     replaced: Digest | None
     evidence: Stem | None  # the stem of the result file of the gauntlet that led to the promotion
     reason: Text
     elo: Elo | None = None  # its rating on the old scale when the reign began
     # Search version of `elo`, and of the reign's baselines and canary games.
-    search: SearchVersion = field_added_in_schema(2, 1)
+    search: SearchVersion = optional_field(1)
 
 
 class RollbackRecord(StateRecord):
@@ -134,8 +130,8 @@ class TimestampedCanaryResults(tasks.CanaryBlocks):
     """Canary blocks and when they were reported."""
 
     at: Time
-    # The node that played the games; None if schema 1 has dropped it.
-    node: Name | None = field_added_in_schema(2, None)
+    # The node that played the games; None if it is not known.
+    node: Name | None = optional_field(None)
 
 
 class CanaryJobGameCounts(StateRecord):
@@ -144,8 +140,8 @@ class CanaryJobGameCounts(StateRecord):
     at: Time
     games: Annotated[int, Field(ge=1)]
     failed: Count
-    # The node that played the games; None if schema 1 has dropped it.
-    node: Name | None = field_added_in_schema(2, None)
+    # The node that played the games; None if it is not known.
+    node: Name | None = optional_field(None)
 
 
 class ChampionGauntletBaseline(StateRecord):
@@ -185,8 +181,8 @@ class Learner(StateRecord):
     trained_games: Count = 0
     trained_at: Time | None = None
     # Samples that were counted since that run, but then deleted or lost with their machines.
-    lost_rows: Count = field_added_in_schema(2, 0)
-    lost_games: Count = field_added_in_schema(2, 0)
+    lost_rows: Count = optional_field(0)
+    lost_games: Count = optional_field(0)
     baselines: tuple[ChampionGauntletBaseline, ...] = ()
     seen: tuple[TimestampedCanaryResults, ...] = ()  # canary blocks of this reign
     job_games: tuple[CanaryJobGameCounts, ...] = ()  # game counts of this reign's canary jobs
@@ -197,13 +193,13 @@ class Learner(StateRecord):
     # On the old scale: a joint fit over all stored games, used until the first rating on the ladder.
     ratings: tuple[tasks.AgentRating, ...] = ()
     rated_at: Time | None = None
-    rated_search: SearchVersion = field_added_in_schema(2, 1)  # search version of all `ratings`
-    search_gain: Elo = field_added_in_schema(2, 0.0)  # Elo that the champion gained when `rated_search` last changed
+    rated_search: SearchVersion = optional_field(1)  # search version of all `ratings`
+    search_gain: Elo = optional_field(0.0)  # Elo that the champion gained when `rated_search` last changed
     tally: dict[Name, Count] = Field(default_factory=dict)  # counts over all time (reducers/counters.py)
-    sync_override: NetSyncStrategyOverride | None = field_added_in_schema(2, None)  # only the latest is kept
-    history: RunHistory = field_added_in_schema(2, ())
-    ladder_ratings: dict[str, LadderRating] = field_added_in_schema(3, {})  # by digest, the latest last
-    outdated_rows: Count = field_added_in_schema(3, 0)  # samples of the weaker players that the bundled net replaced
+    sync_override: NetSyncStrategyOverride | None = optional_field(None)  # only the latest is kept
+    history: RunHistory = optional_field(())
+    ladder_ratings: dict[str, LadderRating] = optional_field({})  # by digest, the latest last
+    outdated_rows: Count = optional_field(0)  # samples of the weaker players that the bundled net replaced
 
     @property
     def current_reign(self) -> Reign | None:
@@ -252,7 +248,7 @@ class Learner(StateRecord):
 
     @property
     def total_data(self) -> SelfplayCount:
-        """The data of all nodes, without counts that are out of bounds: an older version may have accepted them."""
+        """The data of all nodes, without counts that are out of bounds."""
         return _sum_all_counts(self.data)
 
     def total_data_without_nodes(self, nodes: Collection[str]) -> SelfplayCount:
@@ -393,19 +389,17 @@ def make_candidate_current(learner: Learner, task: tasks.GauntletTask, *, games:
     return learner.model_copy(update={"current": candidate})
 
 
-def record_gauntlet_verdict(
-    learner: Learner, task: tasks.GauntletTask, outcome: tasks.GauntletOutcome, at: float
-) -> Learner:
-    """Record a gauntlet's verdict and ratings. A dry run contributes only its ratings."""
+def record_gauntlet_verdict(learner: Learner, task: tasks.GauntletTask, outcome: tasks.GauntletOutcome) -> Learner:
+    """Record a gauntlet's verdict, unless it is a dry run."""
     if task.form.dry_run:
-        return replace_ratings(learner, outcome.ratings, task.search, at)
+        return learner
     net = require_net(learner, task.candidate)
     status = NetStatus.PASSED if outcome.verdict == "passed" else NetStatus.NOT_PASSED
     if net.status in {NetStatus.PROMOTED, NetStatus.ROLLED_BACK}:  # a person decided while the gauntlet ran
         status = net.status
     verdict = {"status": status, "gauntlet": outcome.result, "against": task.champion, "reason": outcome.reason}
     updated = net.model_copy(update={**verdict, "aborted": None, "champion_share": outcome.champion_share})
-    return replace_ratings(with_net(learner, updated), outcome.ratings, task.search, at)
+    return with_net(learner, updated)
 
 
 def record_aborted_gauntlet(learner: Learner, candidate: str, gauntlet: Job) -> Learner:
@@ -479,11 +473,10 @@ def roll_back(learner: Learner, rollback: RollbackRecord, search: int) -> Learne
 def add_canary_results(
     learner: Learner, task: tasks.CanaryTask, outcome: tasks.CanaryOutcome, node: str | None, at: float
 ) -> Learner:
-    """Record a canary's games and ratings. If its net is no longer champion, only the ratings are kept."""
+    """Record a canary's games, unless its net is no longer champion."""
     players = ConfigKey.parse(learner.game).players
     if any(won > players for blocks in outcome.blocks for won in blocks.wins):
         raise CommandRefused(RefusalCode.TOO_MANY_WINS, limit=players, game=learner.game)
-    learner = replace_ratings(learner, outcome.ratings, task.search, at)
     if task.model != learner.champion:
         return learner
     new_results = tuple(TimestampedCanaryResults(at=at, node=node, **blocks.model_dump()) for blocks in outcome.blocks)
@@ -504,26 +497,9 @@ def count_canary_job_games(
     return learner.model_copy(update={"job_games": (*learner.job_games, job_counts)[-BLOCKS_MAX:]})
 
 
-def replace_ratings(learner: Learner, ratings: tuple[tasks.AgentRating, ...], search: int, at: float) -> Learner:
-    """Replace the old scale's ratings by newer ones, unless there are none or they are for an older search version."""
-    if not ratings or search < learner.rated_search:
-        return learner
-    history = apply_ratings(learner.history, ratings)
-    rated = learner.model_copy(update={"ratings": ratings, "rated_at": at, "rated_search": search, "history": history})
-
-    # If the search version has changed, record how much of the champion's Elo is due to that.
-    before = learner.old_scale_rating(learner.champion)
-    after = rated.old_scale_rating(learner.champion)
-    if search == learner.rated_search or before is None or after is None:
-        return rated
-    return rated.model_copy(update={"search_gain": max(-ELO_MAX, min(ELO_MAX, after.elo - before.elo))})
-
-
-def add_ladder_rating(
-    learner: Learner, sha256: str, outcome: RatingOutcome, node: str | None, at: float, schema: int = 3
-) -> Learner:
+def add_ladder_rating(learner: Learner, sha256: str, outcome: RatingOutcome, node: str | None, at: float) -> Learner:
     """Record the rating of a champion, in place of an earlier one."""
-    is_first = schema >= VERDICT_SCHEMA and sha256 not in learner.ladder_ratings
+    is_first = sha256 not in learner.ladder_ratings
     rating = LadderRating(at=at, node=node, is_first=is_first, **outcome.model_dump(exclude={"kind"}))
     ratings = append_bounded(learner.ladder_ratings, sha256, rating, REIGNS_MAX)
     return learner.model_copy(update={"ladder_ratings": ratings})

@@ -7,9 +7,18 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from managers.state.field_bounds import describe_out_of_bounds, within_bounds
-from managers.state.records.base import Address, Count, IpAddress, Name, PublicKey, StateRecord, Text, Time
+from managers.state.records.base import (
+    Address,
+    Count,
+    IpAddress,
+    Name,
+    PublicKey,
+    StateRecord,
+    Text,
+    Time,
+    optional_field,
+)
 from managers.state.refusals import CommandRefused, RefusalCode
-from managers.state.schema import field_added_in_schema
 
 MEMBERS_MAX = 10_000
 ROLES_MAX = 100
@@ -45,10 +54,10 @@ class Member(StateRecord):
     spot: bool = False  # a spot instance: may be taken away at any time
     protocol: Count = 0  # version of the protocol that it uses with other nodes
     rules: Name | Literal[""] = ""  # digest of the rules it plays by
-    origin: NodeTrustOrigin = field_added_in_schema(2, NodeTrustOrigin.OWN)
+    origin: NodeTrustOrigin = optional_field(NodeTrustOrigin.OWN)
     # The address in `training.trusted_network` that this session has reported.
-    trusted_address: IpAddress = field_added_in_schema(2, "")
-    gpu_model: Name | Literal[""] = field_added_in_schema(2, "")  # reported with that address
+    trusted_address: IpAddress = optional_field("")
+    gpu_model: Name | Literal[""] = optional_field("")  # reported with that address
 
     @property
     def hosts(self) -> tuple[str, ...]:
@@ -67,7 +76,7 @@ class Member(StateRecord):
 
     @property
     def is_real(self) -> bool:
-        """Whether its hardware is within bounds; a record that an older version accepted may claim anything."""
+        """Whether its hardware is within bounds; a stored record may claim anything."""
         return within_bounds(self, HARDWARE_FIELDS)
 
 

@@ -4,7 +4,7 @@ The history is part of the replicated state, so it outlives every machine and is
 thinning out: first the samples within runs, then the runs themselves.
 """
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Sequence
 from typing import Annotated
 
 from pydantic import Field
@@ -12,7 +12,7 @@ from pydantic import Field
 from managers.state.field_bounds import COUNT_MAX
 from managers.state.records.base import Count, Digest, Elo, Name, StateRecord, Time
 from managers.state.records.jobs import Job
-from managers.state.records.tasks import AgentRating, Loss, TrainingOutcome, TrainingTask
+from managers.state.records.tasks import Loss, TrainingOutcome, TrainingTask
 
 RUNS_MAX = 256
 RECENT_RUNS = 16  # this many latest runs are never thinned out, because their gauntlets may be pending
@@ -26,8 +26,6 @@ LOSSES = ("total", "policy", "value")
 class LossSample(StateRecord):
     """The training losses at one step of a run."""
 
-    SINCE = 2
-
     step: Annotated[int, Field(ge=0, lt=1 << 31)]
     total: Loss
     policy: Loss
@@ -40,8 +38,6 @@ LossCurve = Annotated[tuple[LossSample, ...], Field(max_length=RUN_SAMPLES_MAX)]
 
 class RunSummary(StateRecord):
     """A finished training run and its net."""
-
-    SINCE = 2
 
     number: Count  # from 1; the numbers of runs that were thinned out are missing
     job: Name
@@ -71,7 +67,7 @@ RunHistory = tuple[RunRecord, ...]
 
 def append_run(history: RunHistory, job: Job, curve: Sequence[LossSample], rated: Collection[str] = ()) -> RunHistory:
     """Add a training job that has succeeded; `rated` are the nets that have a rating on the ladder."""
-    runs = [*history, _build_record(history[-1] if history else None, job, curve)]
+    runs = [*history, build_run_record(history[-1] if history else None, job, curve)]
 
     # Drop the run that leaves the smallest gap, but never the first one or a recent one.
     if len(runs) > RUNS_MAX:
@@ -86,29 +82,7 @@ def append_run(history: RunHistory, job: Job, curve: Sequence[LossSample], rated
     return tuple(runs)
 
 
-def apply_ratings(history: RunHistory, ratings: Iterable[AgentRating]) -> RunHistory:
-    """Give each rated net its rating at the highest simulation count; the others keep theirs."""
-    changes = {
-        rating.sha256: {"elo": rating.elo, "elo_margin": rating.margin}
-        for rating in sorted(ratings, key=lambda rating: rating.sims or 0)
-    }
-    return tuple(run.model_copy(update=changes[run.sha256]) if run.sha256 in changes else run for run in history)
-
-
-def rebuild_history(finished: Iterable[Job], game: str) -> RunHistory:
-    """Rebuild the history of runs from before state schema 2 out of finished jobs. It has no training losses."""
-    runs = list[RunRecord]()
-    ratings = list[AgentRating]()
-    for job in finished:
-        if job.game == game:
-            if isinstance(job.task, TrainingTask) and isinstance(job.outcome, TrainingOutcome):
-                runs.append(_build_record(runs[-1] if runs else None, job, ()))
-            ratings += getattr(job.outcome, "ratings", ())
-    stride = len(runs) // (RUNS_MAX - 1) + 1
-    return apply_ratings((*runs[:-1:stride], *runs[-1:]), ratings)
-
-
-def _build_record(previous: RunRecord | None, job: Job, curve: Sequence[LossSample]) -> RunRecord:
+def build_run_record(previous: RunRecord | None, job: Job, curve: Sequence[LossSample]) -> RunRecord:
     """Build the record of a successful run. Its task caps the steps, since a guest may have reported them."""
     task = job.task
     outcome = job.outcome
@@ -128,7 +102,7 @@ def _build_record(previous: RunRecord | None, job: Job, curve: Sequence[LossSamp
         batch=task.batch,
         samples=min(COUNT_MAX, (previous.samples if previous else 0) + steps * task.batch),
         games=task.games_made,
-        # As stored: a field that a later schema adds is left out at its default, so all releases agree.
+        # As stored: optional fields are left out at their defaults.
         hyperparameters=task.model_dump(include=set(task.hyperparameters)),
         validation={name: round(outcome.losses[name], 6) for name in LOSSES if name in outcome.losses},
         curve=tuple(by_step[step] for step in sorted(by_step) if step <= steps),

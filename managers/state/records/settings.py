@@ -79,8 +79,6 @@ class SettingsRevision(StateRecord):
 class ClusterSettings(StateRecord):
     """The explicit values by dotted key; every other cluster-wide setting has its built-in default."""
 
-    SINCE = 2
-
     revision: Count = 0
     values: dict[SettingKey, SettingValue] = Field(default_factory=dict)
     origins: dict[SettingKey, RevisionProvenance] = Field(default_factory=dict)  # these outlast the history

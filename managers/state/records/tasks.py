@@ -18,10 +18,10 @@ from managers.state.records.base import (
     StateRecord,
     Stem,
     Text,
+    optional_field,
 )
 from managers.state.records.ladder_ratings import RatingOutcome, RatingTask
-from managers.state.schema import RECIPE_SCHEMA, field_added_in_schema
-from ringrift_core.config.field_types import NetSize, NetVersion
+from ringrift_core.config.field_types import NetSize
 from ringrift_core.config.hyperparameters import Hyperparameters
 from ringrift_core.players.names import NET_SIMS
 
@@ -60,8 +60,8 @@ class SelfplayTask(StateRecord):
     opening_max: Annotated[int, Field(ge=0, le=1000)] = 6
     drawn_decisions: Count = 20
     opponents: tuple[SelfplayOpponent, ...] = ()
-    search_version: SearchVersion = field_added_in_schema(2, 1)
-    target_weight: Annotated[float, Field(gt=0, le=1000)] | None = field_added_in_schema(2, None)
+    search_version: SearchVersion = optional_field(1)
+    target_weight: Annotated[float, Field(gt=0, le=1000)] | None = optional_field(None)
 
 
 class GauntletOptions(StateRecord):
@@ -78,8 +78,8 @@ class GauntletOptions(StateRecord):
     priority: Annotated[int, Field(ge=0, le=1000)] = 80
     attempts_max: Annotated[int, Field(ge=1, le=100)] = ATTEMPTS_MAX
     asked: bool = False  # requested by a person: not cancelled for a newer candidate, never makes its net current
-    dry_run: bool = field_added_in_schema(2, default=False)  # the net gets no verdict, and so no promotion
-    sims: Annotated[int, Field(ge=1, le=100_000)] = field_added_in_schema(RECIPE_SCHEMA, NET_SIMS)  # of all nets
+    dry_run: bool = optional_field(default=False)  # the net gets no verdict, and so no promotion
+    sims: Annotated[int, Field(ge=1, le=100_000)] = optional_field(NET_SIMS)  # of all nets
 
 
 class TrainingTaskBase(StateRecord):
@@ -103,16 +103,15 @@ class TrainingTaskBase(StateRecord):
 class TrainingTask(Hyperparameters, TrainingTaskBase):
     """Train a candidate; without a gate it gets no gauntlet (RINGRIFT_SKIP_GAUNTLET)."""
 
-    root_share: Share = 0.2  # the default that released versions assume for a command without this field
+    root_share: Share = 0.2  # the value of a stored task without this field
     save_every: Annotated[int, Field(ge=1)] = 200
     precision: Literal["auto", "fp32", "bf16"] = "auto"
     gate: GauntletOptions | None = None
-    # The size of a larger net that competes with `size` in this run. Only leaders up to 0.4.0 set it.
-    rival_size: Name | None = field_added_in_schema(2, None)
-    sized_for: Literal["gpu", "cpu"] | None = field_added_in_schema(2, None)  # the device that it needs; None: any
-    # The version of a new net, or the version to which an older parent is converted.
-    net_version: NetVersion = field_added_in_schema(2, 1)
-    window: Count = field_added_in_schema(RECIPE_SCHEMA, 0)  # newest samples to draw from; 0: the node derives it
+    # Only in stored jobs: the size of a larger net that competed with `size` in this run.
+    rival_size: Name | None = optional_field(None)
+    sized_for: Literal["gpu", "cpu"] | None = optional_field(None)  # the device that it needs; None: any
+    net_version: Literal[1, 2] = optional_field(1)  # only in stored jobs; every run makes a net of the newest version
+    window: Count = optional_field(0)  # newest samples to draw from; 0: the node derives it
 
     @property
     def recent_window(self) -> bool:
@@ -122,8 +121,6 @@ class TrainingTask(Hyperparameters, TrainingTaskBase):
 
 class TrainingChildTask(StateRecord):
     """Optional training on another machine that belongs to a training job (jobs.py)."""
-
-    SINCE = 2
 
     run: Name  # the training job
     training: TrainingTask  # what this job's process trains
@@ -146,7 +143,7 @@ class TrainingHelperTask(TrainingChildTask):
 
 
 class RivalTrainingTask(TrainingChildTask):
-    """Train the larger net that lost the latest contest. Only leaders up to 0.4.0 queue this task."""
+    """Only in stored jobs: the training of a larger net that had lost a contest of sizes."""
 
     kind: Literal["rival"] = "rival"
     node: Name  # the only one that stores this net
@@ -164,7 +161,7 @@ class GauntletTask(StateRecord):
     candidate_number: Annotated[int, Field(ge=1)]
     seed: Seed
     form: GauntletOptions
-    search: SearchVersion = field_added_in_schema(2, 1)
+    search: SearchVersion = optional_field(1)
 
 
 class GauntletPartTask(StateRecord):
@@ -193,7 +190,7 @@ class CanaryTask(StateRecord):
     number: Count  # counts the canaries of a reign; each number has its own openings
     games: Annotated[int, Field(ge=2, le=10_000)]  # games per opponent, in whole blocks
     seed: Seed
-    search: SearchVersion = field_added_in_schema(2, 1)
+    search: SearchVersion = optional_field(1)
 
 
 class TrialPlayer(StateRecord):
@@ -206,8 +203,6 @@ class TrialPlayer(StateRecord):
 
 class TrialDesign(StateRecord):
     """What all trials of an experiment have in common."""
-
-    SINCE = 2
 
     game: Game
     players: Annotated[tuple[TrialPlayer, ...], Field(min_length=2, max_length=VARIANTS_MAX + 1)]  # the base first
@@ -302,13 +297,11 @@ class TrainingOutcome(StateRecord):
     rows: Count  # samples in the run's replay window
     evaluations: Count  # positions that nets evaluated in the selfplay it was trained on
     losses: dict[Name, float] = Field(default_factory=dict)  # on validation games, which are never trained on
-    arch: NetSize = field_added_in_schema(2, "nano")  # as its checkpoint names it
+    arch: NetSize = optional_field("nano")  # as its checkpoint names it
 
 
 class RivalTrainingOutcome(StateRecord):
     """A larger net that has been trained further and is stored on the job's node."""
-
-    SINCE = 2
 
     kind: Literal["rival"] = "rival"
     steps: Count
@@ -334,9 +327,7 @@ class GauntletMatchup(OpponentResult):
 
 
 class AblationResult(StateRecord):
-    """A matchup that isolates a first net. Released clients would reject its role in an OpponentResult."""
-
-    SINCE = 3
+    """A matchup that isolates a first net."""
 
     opponent: Literal["no_solver", "no_net"]
     games: Annotated[int, Field(ge=1), Saturated]
@@ -356,9 +347,9 @@ class GauntletOutcome(StateRecord):
     reason: Text
     rows: Annotated[tuple[GauntletMatchup, ...], Field(min_length=1)]
     ratings: tuple[AgentRating, ...] = ()
-    ablations: Annotated[tuple[AblationResult, ...], Field(max_length=2)] = field_added_in_schema(3, ())
+    ablations: Annotated[tuple[AblationResult, ...], Field(max_length=2)] = optional_field(())
     # Win rate against the champion in the gate, or else in the qualification.
-    champion_share: Share | None = field_added_in_schema(3, None)
+    champion_share: Share | None = optional_field(None)
 
 
 class GauntletPartOutcome(StateRecord):
@@ -388,8 +379,6 @@ class CanaryOutcome(StateRecord):
 class TrialLossPoint(StateRecord):
     """The training losses of one arm of a trial at one step."""
 
-    SINCE = 3
-
     step: Annotated[int, Field(ge=0, lt=1 << 31)]
     total: Loss
     policy: Loss
@@ -402,13 +391,11 @@ TrialCurve = Annotated[tuple[TrialLossPoint, ...], Field(max_length=TRIAL_POINTS
 class TrialOutcome(StateRecord):
     """For each variant: in how many blocks it won 0, 1, .. P games against the base."""
 
-    SINCE = 2
-
     kind: Literal["trial"] = "trial"
     counts: Annotated[tuple[Annotated[tuple[Count, ...], Field(max_length=5)], ...], Field(max_length=VARIANTS_MAX)]
     diverged: Annotated[tuple[Count, ...], Field(max_length=VARIANTS_MAX)] = ()  # numbers of variants, from 1
     # One curve for each arm, the base first. Only the first trials of a training experiment have them.
-    curves: Annotated[tuple[TrialCurve, ...], Field(max_length=VARIANTS_MAX + 1)] = field_added_in_schema(3, ())
+    curves: Annotated[tuple[TrialCurve, ...], Field(max_length=VARIANTS_MAX + 1)] = optional_field(())
 
 
 JobOutcome = Annotated[

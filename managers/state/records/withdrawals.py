@@ -9,8 +9,6 @@ WITHDRAWALS_MAX = 1000  # only this many of the latest decisions are remembered
 class WithdrawalRecord(StateRecord):
     """The latest decision on a guest."""
 
-    SINCE = 3
-
     at: Time
     reason: Text  # "": a person has reinstated the guest
 

@@ -1,8 +1,8 @@
 """`apply(state, command)`: the only function that changes the replicated state. Pure and total.
 
-A command that the state does not allow is refused with a reason and changes nothing but its client's last result; one
-of an unknown version changes nothing at all. This file holds the effects that cross subjects: a completed training adds
-a candidate and queues its gauntlet, a completed gauntlet makes a promotion possible.
+A command that the state does not allow is refused with a reason and changes nothing but its client's last result.
+This file holds the effects that cross subjects: a completed training adds a candidate and queues its gauntlet, a
+completed gauntlet makes a promotion possible.
 """
 
 import hashlib
@@ -18,7 +18,6 @@ from managers.state.cluster_state import (
     CommandResult,
     StateTransition,
     TransitionKind,
-    snapshot_format_name,
 )
 from managers.state.records import jobs as queue
 from managers.state.records import learners, members, tasks
@@ -29,7 +28,7 @@ from managers.state.records.jobs import Job, JobEndCause, JobStatus, find_orphan
 from managers.state.records.ladder_ratings import RatingOutcome, RatingTask
 from managers.state.records.learners import Learner
 from managers.state.records.net_labels import label_net
-from managers.state.records.run_history import LossCurve, RunRecord, append_run, rebuild_history
+from managers.state.records.run_history import append_run
 from managers.state.records.settings import ClusterSettings, RevisionProvenance, add_revision
 from managers.state.reducers import experiment_commands, membership
 from managers.state.reducers.counters import increment_lifetime_counts
@@ -86,11 +85,13 @@ class WorkingState:
         self.add_transition(TransitionKind.JOB_QUEUED, job=name, game=task.game)
 
 
-def apply(state: ClusterState, command: commands.CommandEnvelope) -> tuple[ClusterState, CommandResult]:
-    """Apply a command; return the new state and the result."""
-    if not 1 <= command.version <= state.schema_version and not _is_schema_upgrade(state, command):
-        return state, refusal_result(state, RefusalCode.UNKNOWN_VERSION, version=command.version)
+type Reducer = Callable[[WorkingState, Any], None]
 
+
+def apply(
+    state: ClusterState, command: commands.CommandEnvelope, reducer: Reducer | None = None
+) -> tuple[ClusterState, CommandResult]:
+    """Apply a command; return the new state and the result. A migration may pass a `reducer` of its own."""
     # A retried command gets its earlier result, and is not applied again.
     previous = state.answered.get(command.client)
     if previous is not None and command.sequence <= previous.sequence:
@@ -101,7 +102,8 @@ def apply(state: ClusterState, command: commands.CommandEnvelope) -> tuple[Clust
     change = WorkingState(state, seq=state.seq + 1, now=max(state.now, command.at))
     try:
         _check_epoch(state, command.epoch)
-        _REDUCERS[type(command.body)](change, command.body)
+        reducer = reducer or REDUCERS[type(command.body)]
+        reducer(change, command.body)
         if _touches_training_job(change):
             _cancel_orphaned_child_jobs(change)
         change.state = increment_lifetime_counts(change.state, tuple(change.transitions))
@@ -120,18 +122,6 @@ def apply(state: ClusterState, command: commands.CommandEnvelope) -> tuple[Clust
     last_result = ClientLastResult(sequence=command.sequence, result=result.model_copy(update={"transitions": ()}))
     answered = append_bounded(state.answered, command.client, last_result, CLIENTS_MAX)
     return change.state.model_copy(update={"answered": answered}), result
-
-
-def _is_schema_upgrade(state: ClusterState, command: commands.CommandEnvelope) -> bool:
-    """Whether a command finalizes the schema version in which it is encoded.
-
-    The epoch is checked here already, so that a refused upgrade leaves no trace, just as on older nodes.
-    """
-    return (
-        isinstance(command.body, commands.FinalizeUpgrade)
-        and command.version == command.body.schema_version
-        and command.epoch in {None, state.epoch}
-    )
 
 
 def _check_epoch(state: ClusterState, epoch: int | None) -> None:
@@ -181,7 +171,7 @@ def _assign_job(change: WorkingState, payload: commands.Assign) -> None:
 
 def _start_job(change: WorkingState, payload: commands.MarkJobStarted) -> None:
     state = change.state
-    change.update(jobs=queue.start(state.jobs, payload.job, payload.fence, change.now, state.schema_version))
+    change.update(jobs=queue.start(state.jobs, payload.job, payload.fence, change.now))
     _add_job_transition(change, TransitionKind.JOB_STARTED, payload.job)
 
 
@@ -207,29 +197,20 @@ def _complete_job(change: WorkingState, payload: commands.Complete) -> None:
     learner = change.state.learner(job.game)
     match job.task, payload.outcome:
         case tasks.TrainingTask() as task, tasks.TrainingOutcome() as outcome:
-            learner = _append_run_history(change.state, job, payload.curve)
+            history = append_run(learner.history, job, payload.curve, learner.ladder_ratings)
+            learner = learner.model_copy(update={"history": history})
             _add_candidate_and_gauntlet(change, learner, job, task, outcome)
         case tasks.GauntletTask() as task, tasks.GauntletOutcome() as outcome:
-            change.set_learner(learners.record_gauntlet_verdict(learner, task, outcome, change.now))
+            change.set_learner(learners.record_gauntlet_verdict(learner, task, outcome))
         case tasks.CanaryTask() as task, tasks.CanaryOutcome() as outcome:
             learner = learners.add_canary_results(learner, task, outcome, job.node, change.now)
             change.set_learner(learners.count_canary_job_games(learner, task, job.node, failed=False, at=change.now))
         case RatingTask() as task, RatingOutcome() as outcome:
-            schema = change.state.schema_version
-            change.set_learner(learners.add_ladder_rating(learner, task.model, outcome, job.node, change.now, schema))
+            change.set_learner(learners.add_ladder_rating(learner, task.model, outcome, job.node, change.now))
         case tasks.TrialTask() as task, tasks.TrialOutcome() as outcome:
             change.state = experiment_commands.complete_trial(change.state, job, task, outcome, change.now)
         case _:
             pass  # selfplay games are counted by ReportSelfplayCount, and those of a part by its gauntlet
-
-
-def _append_run_history(state: ClusterState, job: Job, curve: LossCurve) -> Learner:
-    learner = state.learner(job.game)
-    if state.schema_version < RunRecord.SINCE:
-        return learner
-    earlier_jobs = (other for other in state.jobs.finished.values() if other is not job)
-    history = learner.history or rebuild_history(earlier_jobs, job.game)
-    return learner.model_copy(update={"history": append_run(history, job, curve, learner.ladder_ratings)})
 
 
 def _add_candidate_and_gauntlet(
@@ -254,9 +235,7 @@ def _queue_next_gauntlet(
     change: WorkingState, game: str, candidate: str, gate: tasks.GauntletOptions, seed: int
 ) -> None:
     state = change.state
-    learner, task = learners.build_gauntlet_task(
-        state.learner(game), candidate, gate, seed, state.common_search_version
-    )
+    learner, task = learners.build_gauntlet_task(state.learner(game), candidate, gate, seed, state.search_version)
     change.set_learner(learner)
     change.queue_job(task, gate.priority, cores=1, attempts_max=gate.attempts_max)
 
@@ -368,7 +347,7 @@ def _promote(change: WorkingState, payload: commands.Promote) -> None:
         replaced=payload.expected,
         evidence=payload.evidence,
         reason=payload.reason,
-        search=task.search if isinstance(task, tasks.GauntletTask) else change.state.common_search_version,
+        search=task.search if isinstance(task, tasks.GauntletTask) else change.state.search_version,
     )
     baselines = find_heuristic_baselines(change.state, payload.game, payload.candidate, payload.evidence)
     learner = learners.promote(learner, reign, expected=payload.expected, baselines=baselines)
@@ -406,7 +385,7 @@ def _roll_back(change: WorkingState, payload: commands.RollBack) -> None:
         metrics=payload.metrics,
     )
     learner = change.state.learner(payload.game)
-    change.set_learner(learners.roll_back(learner, rollback, change.state.common_search_version))
+    change.set_learner(learners.roll_back(learner, rollback, change.state.search_version))
     change.add_transition(TransitionKind.CHAMPION_ROLLED_BACK, game=payload.game)
 
 
@@ -436,13 +415,6 @@ def _init_cluster_id(change: WorkingState, payload: commands.InitClusterId) -> N
     if change.state.cluster_id:
         raise CommandRefused(RefusalCode.ALREADY_FOUNDED, cluster_id=change.state.cluster_id)
     change.update(cluster_id=payload.cluster_id)
-
-
-def _finalize_upgrade(change: WorkingState, payload: commands.FinalizeUpgrade) -> None:
-    if payload.schema_version <= change.state.schema_version:
-        raise CommandRefused(RefusalCode.NO_CHANGE)
-    change.update(form=snapshot_format_name(payload.schema_version))
-    change.add_transition(TransitionKind.UPGRADE_FINALIZED)
 
 
 def _join_member(change: WorkingState, payload: commands.Join) -> None:
@@ -475,9 +447,7 @@ def _remove_member(change: WorkingState, payload: commands.RemoveMember) -> None
     _revoke_leases(change, payload.node, member.session + 1, JobEndCause.NODE_LEFT)
 
 
-def _wrap_plain_reducer(
-    reducer: Callable[[ClusterState, Any, float], ClusterState],
-) -> Callable[[WorkingState, Any], None]:
+def _wrap_plain_reducer(reducer: Callable[[ClusterState, Any, float], ClusterState]) -> Reducer:
     def reduce(change: WorkingState, payload: commands.CommandPayload) -> None:
         change.state = reducer(change.state, payload, change.now)
 
@@ -549,7 +519,7 @@ def derive_seed(name: str, seq: int) -> int:
     return int.from_bytes(digest[:8], "big") >> (64 - SEED_BITS)
 
 
-_REDUCERS: Mapping[type, Callable[[WorkingState, Any], None]] = {
+REDUCERS: Mapping[type, Reducer] = {
     commands.Enqueue: _enqueue_job,
     commands.Assign: _assign_job,
     commands.MarkJobStarted: _start_job,
@@ -559,11 +529,9 @@ _REDUCERS: Mapping[type, Callable[[WorkingState, Any], None]] = {
     commands.RequeueJob: _release_job,
     commands.Cancel: _cancel_job,
     commands.InitClusterId: _init_cluster_id,
-    commands.FinalizeUpgrade: _finalize_upgrade,
     commands.Join: _join_member,
     commands.ReportTrustedAddress: _set_trusted_address,
     commands.Invite: _wrap_plain_reducer(membership.add_invitation),
-    commands.ConfirmRentals: _wrap_plain_reducer(membership.demote_unlisted_rentals),
     commands.SetWithdrawal: _wrap_plain_reducer(membership.set_withdrawal),
     commands.SetRentalPauses: _wrap_plain_reducer(membership.set_rental_pauses),
     commands.RequestFinalTests: _wrap_plain_reducer(membership.request_final_tests),

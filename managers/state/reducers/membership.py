@@ -1,9 +1,8 @@
 """Reducers that decide who belongs to the cluster and how far it is trusted. No command raises a member's trust."""
 
-from managers.state.cluster_state import LAST_RENTAL_SCHEMA, ClusterState
+from managers.state.cluster_state import ClusterState
 from managers.state.commands import (
     AddViewToken,
-    ConfirmRentals,
     Invite,
     RequestFinalTests,
     RevokeAdminToken,
@@ -16,17 +15,16 @@ from managers.state.records.members import Member, NodeTrustOrigin
 from managers.state.records.tokens import AdminTokenRecord, GuestInvitation, ViewToken
 from managers.state.records.withdrawals import add_withdrawal
 from managers.state.refusals import CommandRefused, RefusalCode
-from managers.state.schema import VERDICT_SCHEMA
 
 
 def add_invitation(state: ClusterState, payload: Invite, now: float) -> ClusterState:
     """Add an invitation. Raises CommandRefused if its name is in use or the cluster is full."""
     _require_free_name(state, payload.node)
     invitation = GuestInvitation(**payload.model_dump(exclude={"kind"}), created_at=now)
-    if payload.origin is NodeTrustOrigin.RENTED and state.schema_version >= LAST_RENTAL_SCHEMA:
+    if payload.origin is NodeTrustOrigin.RENTED:
         state = state.model_copy(update={"last_rental_at": now})
         has_fleet = any(map(state.is_rented, (*state.members, *state.invitations)))
-        if not has_fleet and state.schema_version >= VERDICT_SCHEMA:
+        if not has_fleet:
             state = state.model_copy(update={"rental_began_at": now})
     return state.model_copy(update={"invitations": {**state.invitations, payload.node: invitation}})
 
@@ -74,18 +72,6 @@ def leave(state: ClusterState, name: str) -> ClusterState:
     if any(name in learner.data for learner in state.learners.values()):
         former = {**former, name: state.members[name].origin}
     return state.model_copy(update={"members": remaining, "former_members": former})
-
-
-def demote_unlisted_rentals(state: ClusterState, payload: ConfirmRentals, _now: float) -> ClusterState:
-    """Turn the unconfirmed rentals that the renter does not list into invited guests."""
-    unlisted = set(state.unconfirmed_rentals) - set(payload.nodes)
-
-    def demote[Node: (Member, GuestInvitation)](table: dict[str, Node]) -> dict[str, Node]:
-        nodes = (node for node in unlisted if node in table and table[node].origin is NodeTrustOrigin.RENTED)
-        return table | {node: table[node].model_copy(update={"origin": NodeTrustOrigin.INVITED}) for node in nodes}
-
-    tables = {"members": demote(state.members), "invitations": demote(state.invitations), "unconfirmed_rentals": ()}
-    return state.model_copy(update=tables)
 
 
 def set_withdrawal(state: ClusterState, payload: SetWithdrawal, _now: float) -> ClusterState:

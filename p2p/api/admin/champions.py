@@ -37,7 +37,6 @@ from managers.report.cluster_status import champion_install_status
 from managers.state.commands import SetSyncStrategy
 from managers.state.ports import BusyError
 from managers.state.records.learners import Learner, NetSyncStrategyOverride
-from managers.state.schema import require_schema
 from p2p.api.leader_forwarder import FORWARDED_BY
 from p2p.api.node_facade import NodeFacade
 from p2p.api.schemas import responses
@@ -73,7 +72,7 @@ def _promote_handlers(node: NodeFacade) -> Handlers:
             if FORWARDED_BY not in request.headers:  # only the node that the user has called can check the file
                 await require_net_exists(node, body)
             learner = node.state.learner(str(body.config_key))
-            plan = plan_gauntlet(learner, node.settings, body.gauntlet_games, node.state.common_search_version)
+            plan = plan_gauntlet(learner, node.settings, body.gauntlet_games, node.state.search_version)
             return json_response(responses.GauntletPlanResponse(dry_run=True, plan=plan))
 
         promotion = PromotionRequest.model_validate(body.model_dump(exclude={"dry_run"}))
@@ -196,15 +195,8 @@ def distribute_champion_handlers(node: NodeFacade) -> Handlers:
     return {"POST /admin/distribute-model": distribute}
 
 
-def require_sync_strategy_schema(node: NodeFacade, body: DistributeRequest) -> None:
-    """Raise NotFinalizedError if the request names a strategy while older nodes may still be members."""
-    if body.strategy is not None:
-        require_schema(node.state.schema_version, SetSyncStrategy.SINCE, "selecting a sync strategy for one net")
-
-
 async def _store_sync_strategy(node: NodeFacade, body: DistributeRequest, learner: Learner, sha256: str) -> None:
     """Store the requested strategy. A client that polls with the same request writes nothing."""
-    require_sync_strategy_schema(node, body)
     if body.strategy is None or learner.sync_override == NetSyncStrategyOverride(sha256=sha256, strategy=body.strategy):
         return
     result = await node.local.write(SetSyncStrategy(game=learner.game, sha256=sha256, strategy=body.strategy))

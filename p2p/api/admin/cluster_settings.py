@@ -22,14 +22,12 @@ from managers.deciders.settings_changes import (
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import ChangeSettings, CommandPayload
 from managers.state.records.settings import ClusterSettings, SettingsChangeSource
-from managers.state.schema import NotFinalizedError, require_schema
 from p2p.api.admin.run_control import ADMIN
 from p2p.api.auth_middleware import PRINCIPAL
-from p2p.api.leader_forwarder import FORWARDED_BY, ForwardedBodyRewriters
+from p2p.api.leader_forwarder import FORWARDED_BY
 from p2p.api.node_facade import NodeFacade
 from p2p.api.schemas import cluster_settings
 from p2p.auth.principals import Principal
-from p2p.transport.client.errors import parse_error_body
 from p2p.transport.server.error_responses import RequestError, parse_request_body
 from p2p.transport.server.json_io import Handlers, json_response
 from ringrift_core.config.environment import ConfigError
@@ -82,7 +80,7 @@ class SettingsApi:
         try:
             revision = _require_stored_settings(self._node.state).revision
             reason = ""
-        except (NotFinalizedError, RequestError) as error:
+        except RequestError as error:
             revision = 0
             reason = str(error)
 
@@ -194,24 +192,7 @@ class SettingsApi:
         return f"{ADMIN} at {node if node in self._node.state.members else self._node.local.name}"
 
 
-def settings_old_leader_errors(node: NodeFacade) -> Mapping[str, ForwardedBodyRewriters]:
-    """Return rewriters, by route, that replace an older leader's "not found" with what the user should do.
-
-    Until the upgrade is finalized, the leader may run a release that lacks these routes.
-    """
-
-    async def explain(content: bytes) -> bytes:
-        error_body = parse_error_body(content)
-        if error_body is not None and error_body.code == "not_found":
-            _require_stored_settings(node.state)
-        return content
-
-    paths = ("config", "config/undo", "config/games", "experiments")
-    return {f"POST /admin/{path}": ForwardedBodyRewriters(error=explain) for path in paths}
-
-
 def _require_stored_settings(state: ClusterState) -> ClusterSettings:
-    require_schema(state.schema_version, ClusterSettings.SINCE, "changing the settings of a running cluster")
     if state.settings is None:
         raise RequestError("the leader has not stored the cluster's initial settings yet; try again", 503)
     return state.settings

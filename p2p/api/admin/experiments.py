@@ -16,7 +16,6 @@ from managers.state.commands import AddNet, AdoptVariant, CommandPayload, EndExp
 from managers.state.records.experiments import Experiment, ExperimentStatus
 from managers.state.records.settings import SettingsChangeSource
 from managers.state.records.tasks import TrialDesign
-from managers.state.schema import require_schema
 from p2p.api.admin.cluster_settings import SettingsApi
 from p2p.api.node_facade import NodeFacade
 from p2p.api.schemas.cluster_settings import SettingsWriteBase
@@ -68,7 +67,6 @@ class ExperimentsApi:
     async def _start(self, request: web.Request) -> web.Response:
         body = await parse_request_body(request, schemas.ExperimentRequest)
         node = self._node
-        require_schema(node.state.schema_version, Experiment.SINCE, "an experiment")
 
         async with self._start_lock:
             try:

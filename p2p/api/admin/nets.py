@@ -18,7 +18,6 @@ from managers.state.records.net_labels import (
 )
 from managers.state.records.tasks import is_dry_run_gauntlet
 from managers.state.reducers.apply_command import derive_seed
-from managers.state.schema import require_schema
 from p2p.api.admin.champions import find_net_file
 from p2p.api.admin.uploads import POLL_S, PolledOperations
 from p2p.api.leader_forwarder import FORWARDED_BY, SUSPECT_LEADER_S
@@ -89,7 +88,7 @@ class NetsApi:
         state = self._node.state
         learner = state.learner(label.game)
         net = learner.nets.get(label.sha256)
-        if state.schema_version < LabelNet.SINCE or net is None or net.name or not has_label_capacity(learner):
+        if net is None or net.name or not has_label_capacity(learner):
             return None
         return choose_free_name(state.learners, suggestion)
 
@@ -106,8 +105,6 @@ class NetsApi:
         """
         state = self._node.state
         name = None if body.name is None else normalize_name(body.name)
-        if name is not None or body.note is not None:
-            require_schema(state.schema_version, LabelNet.SINCE, "naming a net")
         namesake = find_named_net(state.learners.values(), name) if name else None
         if namesake is not None and namesake.sha256 != sha256:
             raise RequestError(f"the net {namesake.sha256[:16]} is already named {name}; use another name", 409)
@@ -122,7 +119,6 @@ class NetsApi:
         net = await find_model(self._node, request.match_info["sha256"])
         state = self._node.state
         settings = self._node.settings
-        require_schema(state.schema_version, 2, "a dry run on the cluster")
         if state.halt is not None:
             raise RequestError(f"cannot start a gauntlet because {state.halt.by} halted all jobs; resume them", 409)
 

@@ -21,7 +21,6 @@ from p2p.api.admin.champions import (
     find_game_learner_for_net,
     find_net_file,
     require_net_exists,
-    require_sync_strategy_schema,
 )
 from p2p.api.leader_forwarder import ForwardedBodyRewriters
 from p2p.api.node_facade import NodeFacade
@@ -34,12 +33,6 @@ from ringrift_core.game.config_key import ConfigKey
 
 INSTALL_S = 3.0  # how long a response waits for this node to install a new champion
 NOT_HERE_YET = "the net is now champion, but this node has not installed its file yet"
-OLD_LEADER_MESSAGE = (
-    "the leader runs an older version of RingRift that cannot handle this request from another node: update it, "
-    "or send the request to it directly (`ringrift status` shows the leader)"
-)
-# A leader that does not accept digests refuses them with one of these texts.
-OLD_LEADER_SIGNS = (b".pth: there is no such file", b"to_sha256")
 
 
 class NetPathTranslator:
@@ -54,14 +47,13 @@ class NetPathTranslator:
     def translations_by_route(self) -> Mapping[str, ForwardedBodyRewriters]:
         """The translations, by route."""
         localize = self._localize_response_paths
-        explain = rewrite_old_leader_error
         return {
-            "POST /admin/promote": ForwardedBodyRewriters(self._rewrite_promote_body, localize, explain),
+            "POST /admin/promote": ForwardedBodyRewriters(self._rewrite_promote_body, localize),
             "GET /admin/promote": ForwardedBodyRewriters(response=self._localize_ticket_list),
             "GET /admin/promote/{number}": ForwardedBodyRewriters(response=localize),
-            "POST /admin/distribute-model": ForwardedBodyRewriters(self._rewrite_distribute_body, localize, explain),
+            "POST /admin/distribute-model": ForwardedBodyRewriters(self._rewrite_distribute_body, localize),
             "POST /admin/models": ForwardedBodyRewriters(self._rewrite_add_net_body),
-            "POST /admin/rollback": ForwardedBodyRewriters(self._rewrite_rollback_body, localize, explain),
+            "POST /admin/rollback": ForwardedBodyRewriters(self._rewrite_rollback_body, localize),
         }
 
     # ---- requests ----
@@ -82,7 +74,6 @@ class NetPathTranslator:
 
     async def _rewrite_distribute_body(self, content: bytes) -> bytes:
         body = parse_json_body(content, DistributeRequest, lenient=True)
-        require_sync_strategy_schema(self._node, body)  # an older leader would only report an unknown field
         path, sha256 = await find_net_file(self._node, body.model_path)
         key = ConfigKey.parse(find_game_learner_for_net(self._node, body, path, sha256).game)
         if body.force:
@@ -93,7 +84,6 @@ class NetPathTranslator:
     async def _share_as_digest_path(self, path: Path, sha256: str) -> str:
         """Offer a file to other nodes, and return the path that names it by its digest."""
         # Check first, because the leader registers the net as soon as it has fetched the file.
-        await asyncio.to_thread(self._node.intake.require_readable_by_members, path)
         self._catalogue.add_unlisted_file(sha256, path)
         return model_path_for_digest(sha256)
 
@@ -119,8 +109,8 @@ class NetPathTranslator:
             return content
         version_resolver = await self._load_version_numbers(result.model_id)
         local_fields = {
-            "from_version": version_resolver.listed.get(result.from_sha256 or ""),
-            "to_version": version_resolver.listed.get(result.to_sha256 or ""),
+            "from_version": version_resolver.generations.get(result.from_sha256 or ""),
+            "to_version": version_resolver.generations.get(result.to_sha256 or ""),
             "canonical_path": await self._installer.wait_installed(result.model_id, result.to_sha256 or "", INSTALL_S),
         }
         return result.model_copy(update=local_fields).model_dump_json().encode()
@@ -151,13 +141,6 @@ class NetPathTranslator:
         return ticket.model_copy(update={"result": result.model_copy(update=local_fields)})
 
 
-async def rewrite_old_leader_error(content: bytes) -> bytes:
-    """Replace a refusal that shows an outdated leader with one that says what to do. Others stay unchanged."""
-    if not any(sign in content for sign in OLD_LEADER_SIGNS):
-        return content
-    return json.dumps({"error": {"code": "earlier_version", "message": OLD_LEADER_MESSAGE, "details": []}}).encode()
-
-
 def patch_json(content: bytes, changes: Mapping[str, object]) -> bytes:
     """Change some fields of a JSON body. A value of None removes the field."""
     fields = {**json.loads(content), **changes}
@@ -165,7 +148,7 @@ def patch_json(content: bytes, changes: Mapping[str, object]) -> bytes:
 
 
 def try_parse_response[ResponseT: BaseModel](content: bytes, schema: type[ResponseT]) -> ResponseT | None:
-    """Parse a response. Returns None if it does not match the schema, as may happen with a node of another version."""
+    """Parse a response. Returns None if it does not match the schema."""
     try:
         return schema.model_validate_json(content)
     except ValidationError:

@@ -21,7 +21,6 @@ from managers.files.shard_table import remove_shard, shard_path
 from managers.machine.node_folder import NodeFolder
 from managers.state.commands import Enqueue
 from managers.state.records.jobs import Job
-from managers.state.schema import require_schema
 from p2p.api.node_facade import NodeFacade
 from p2p.api.query_params import parse_choice_param, parse_game_param
 from p2p.api.schemas import pipeline_triggers
@@ -127,7 +126,6 @@ def pin_job_to_node(node: NodeFacade, command: Enqueue, target: str | None) -> E
 
     Raises RequestError if that node is unknown or cannot run the job.
     """
-    require_schema(node.state.schema_version, 2, "running a job on a chosen node")
     chosen = next((ranked for ranked in _rank_nodes_for_job(node, command) if target in {None, ranked.node}), None)
     if chosen is None:
         raise RequestError(f"unknown node {target}; `ringrift nodes` lists them", 404)

@@ -13,7 +13,6 @@ from p2p.api.schemas.rollbacks import RollbacksResponse
 from p2p.auth.principals import ADMINS, WATCHERS
 from p2p.membership.join.guest_tokens import CreateTokensRequest, TokensResponse
 from p2p.membership.member_admin import MemberActionProgress, PauseDurationRequest
-from p2p.membership.upgrade_status import FinalizeRequest, FinalizeResponse
 from p2p.notify.schemas import NotificationTestReport
 from ringrift_core.config.settings_sections import RollbackSettings
 
@@ -176,12 +175,6 @@ ADMIN_ROUTES = (
         EmptyBody,
         NotificationTestReport,
         forwarded=False,
-    ),
-    post(
-        "/admin/upgrade/finalize",
-        "switch to the newest state schema, which cannot be undone; 409 names the members that are too old or offline",
-        FinalizeRequest,
-        FinalizeResponse,
     ),
     post(
         "/admin/nodes/{node}/drain",

@@ -16,7 +16,6 @@ from aiohttp import web
 
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import CommandEnvelope, encode
-from managers.state.versioned_codec import InvalidCommandError, decode_command, encode_result
 from p2p.api.auth_middleware import SENDER, RequestRefusedError
 from p2p.api.node_facade import NodeFacade
 from p2p.auth.command_authorization import authorize_command
@@ -86,7 +85,7 @@ def watch_and_propose_handlers(
 
     async def propose(request: web.Request) -> web.Response:
         _require_voter(voters)
-        content = encode(await parse_request_body(request, CommandEnvelope))
+        command = await parse_request_body(request, CommandEnvelope)
 
         # The command must be checked against a state that is at least as new as its sender's.
         consensus = node.local.consensus
@@ -95,7 +94,6 @@ def watch_and_propose_handlers(
             text = f"this voter is behind: its copy of the cluster state has not reached version {base_version} yet"
             raise RequestError(f"{text}; try again", 503, code="behind")
 
-        command = _decode_proposed_command(content, consensus.state)
         node.local.observe_peer_time(command.at)
         if node.local.check_clock is not None:
             await node.local.check_clock()
@@ -106,8 +104,8 @@ def watch_and_propose_handlers(
         if refusal is not None:
             raise RequestRefusedError(refusal)
 
-        result = await consensus.propose(content, PROPOSE_S)
-        return json_response(ProposeResponse(result=encode_result(result, command), version=consensus.version))
+        result = await consensus.propose(encode(command), PROPOSE_S)
+        return json_response(ProposeResponse(result=result, version=consensus.version))
 
     return {"GET /cluster/watch": watch, "POST /cluster/propose": propose}
 
@@ -123,13 +121,6 @@ def _parse_uint_param(request: web.Request, name: str) -> int:
     if not (text.isascii() and text.isdecimal() and len(text) <= 19 and int(text) <= NUMBER_MAX):
         raise RequestError(f"query parameter {name} is {text[:20]!r}; use a number")
     return int(text)
-
-
-def _decode_proposed_command(content: bytes, state: ClusterState) -> CommandEnvelope:
-    try:
-        return decode_command(content, state)
-    except InvalidCommandError as error:
-        raise RequestError(f"invalid command: {error}") from None
 
 
 def _require_voter(voters: VoterMonitor) -> None:

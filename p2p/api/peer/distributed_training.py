@@ -1,8 +1,4 @@
-"""Handlers for training runs on several nodes: checkpoint copies, DiLoCo rounds, and the DDP rendezvous.
-
-Nodes of 0.3.0 recruit helpers by direct calls instead of jobs. Such calls are declined, so those nodes train without
-this one.
-"""
+"""Handlers for training runs on several nodes: checkpoint copies, DiLoCo rounds, and the DDP rendezvous."""
 
 from aiohttp import web
 
@@ -11,7 +7,7 @@ from p2p.exchange.manifests import RunCopyRef
 from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.training.checkpoint_replicator import RunReplicator
 from p2p.training.diloco_relay import DilocoHelperRelay
-from p2p.training.protocol import HelperAssignment, HelperRecruitRequest, RunHelpersRequest, WeightsRef
+from p2p.training.protocol import WeightsRef
 from p2p.training.shared_runs import MultiNodeRunCoordinator
 from p2p.transport.server.error_responses import RequestError, parse_request_body
 from p2p.transport.server.json_io import Handlers, raw_json_response
@@ -41,10 +37,6 @@ def checkpoint_copy_handlers(runs: RunReplicator) -> Handlers:
 def diloco_helper_handlers(helper: DilocoHelperRelay) -> Handlers:
     """Return the handlers, by route."""
 
-    async def join(request: web.Request) -> web.Response:
-        await parse_request_body(request, HelperRecruitRequest)
-        raise _cannot_help_error("its release only runs helper jobs that the leader assigns")
-
     async def train(request: web.Request) -> web.Response:
         start_weights = await parse_request_body(request, WeightsRef)
         try:
@@ -53,14 +45,8 @@ def diloco_helper_handlers(helper: DilocoHelperRelay) -> Handlers:
             raise _cannot_help_error(error) from error
         return raw_json_response(weight_change.model_dump_json())
 
-    async def plan(request: web.Request) -> web.Response:
-        await parse_request_body(request, RunHelpersRequest)
-        return raw_json_response(HelperAssignment().model_dump_json())
-
     return {
-        "POST /cluster/runs/{job}/helpers": join,
         "POST /cluster/runs/{job}/rounds": train,
-        "POST /cluster/runs/{job}/team": plan,
     }
 
 

@@ -22,8 +22,6 @@ TIME_MAX = 10**12  # the largest unix time that a query may name
 def guest_audit_handlers(exchange: PeerFileExchange) -> Handlers:
     """Return the handlers through which nodes list, collect and audit the shards of guests."""
 
-    async def policy(_request: web.Request) -> web.Response:
-        return json_response(exchange.policy.current)
 
     async def shards(request: web.Request) -> web.Response:
         after = parse_int_param(request, "after", 0, TIME_MAX)
@@ -39,7 +37,6 @@ def guest_audit_handlers(exchange: PeerFileExchange) -> Handlers:
         return json_response(await exchange.auditor.audit(body))
 
     return {
-        "GET /cluster/audit-policy": policy,
         "GET /cluster/shards": shards,
         "POST /cluster/handover": hand_over,
         "POST /cluster/audits": audit,

@@ -11,7 +11,6 @@ from aiohttp import web
 
 from p2p.api.auth_middleware import PEER, RequestRefusedError
 from p2p.auth.node_key import NodeKey
-from p2p.auth.schema_fence import parse_schema_header
 from p2p.membership.addresses import dial_back
 from p2p.membership.join.admission import JoinAdmission, JoinRefusedError, JoinRequest
 from p2p.membership.join.bootstrap import AdoptedClusterId
@@ -31,9 +30,8 @@ def join_handlers(admission: JoinAdmission) -> Handlers:
 
     async def join(request: web.Request) -> web.Response:
         body = await parse_request_body(request, JoinRequest)
-        schema = parse_schema_header(request.headers)
         try:
-            return json_response(await admission.admit(body, request[PEER].address, schema))
+            return json_response(await admission.admit(body, request[PEER].address))
         except JoinRefusedError as error:
             raise RequestRefusedError(error.refusal) from None
 

@@ -18,10 +18,10 @@ from p2p.membership.addresses.clone_check import CLONE_CODE
 from p2p.membership.liveness.event_broadcast import EventBroadcaster
 from p2p.membership.liveness.event_signing import BroadcastEvent
 from p2p.membership.liveness.gossip_service import MESSAGE_BYTES_MAX, GossipService
-from p2p.membership.liveness.heartbeat_sender import EXTENDED_QUERY, GAUGES, Clocks, HeartbeatResponse
+from p2p.membership.liveness.heartbeat_sender import Clocks, HeartbeatResponse
 from p2p.transport.member_websocket import CLOSE_S, KEY_BYTES
 from p2p.transport.server.error_responses import RequestError, parse_request_body
-from p2p.transport.server.json_io import Handlers, raw_json_response
+from p2p.transport.server.json_io import Handlers, json_response
 
 
 def gossip_handlers(gossip: GossipService, broadcaster: EventBroadcaster) -> Handlers:
@@ -80,20 +80,6 @@ def heartbeat_handlers(leader: NodeFacade, clocks: Clocks) -> Handlers:
         summary = membership.leader_summary(state, now)
         summary = trim_summary(summary, node, len(state.members), is_guest=state.is_guest(node))
 
-        # Older nodes get only the fields that they can read. Newer nodes request the extra fields in the query.
-        wants_gauges = GAUGES in request.query
-        is_extended = EXTENDED_QUERY in request.query
-        if not is_extended:
-            summary = summary.model_copy(update={"unfit_reasons": {}})
-        response = HeartbeatResponse(
-            epoch=state.epoch,
-            wall=clocks.wall(),
-            known=is_current,
-            word=summary,
-            reads_gauges=wants_gauges,
-            reads_extended=is_extended,
-        )
-        excluded_fields = None if wants_gauges else {"word": {"jobs": {"__all__": {"gauge"}}}}
-        return raw_json_response(response.model_dump_json(exclude=excluded_fields))
+        return json_response(HeartbeatResponse(epoch=state.epoch, wall=clocks.wall(), known=is_current, word=summary))
 
     return {"POST /cluster/heartbeat": heartbeat}

@@ -13,7 +13,6 @@ from managers.state.commands import CommandEnvelope
 from p2p.api.route_spec import QueryParam, Route, deny_guests, get
 from p2p.auth.principals import EVERYBODY, FETCHERS, NODES, READERS, WATCHERS, Principal
 from p2p.consensus.nonvoter.polling_replica import ProposeResponse
-from p2p.exchange.audits.policy_sync import AuditPolicy
 from p2p.exchange.audits.shard_source import ShardListing
 from p2p.exchange.manifests import ChunkDigestList, ManifestPage, RunCopyRef
 from p2p.exchange.transfer.chain_planner import ChainParentRequest, ChainParentResponse
@@ -23,13 +22,12 @@ from p2p.membership.join.bootstrap import AdoptedClusterId, NodeInfo
 from p2p.membership.liveness.event_signing import BroadcastEvent
 from p2p.membership.liveness.heartbeat_sender import HeartbeatResponse
 from p2p.membership.member_admin import MemberActionProgress, SetPausedRequest
-from p2p.membership.upgrade_status import SupportedSchema
 from p2p.membership.voters.divergence import StateDigests
 from p2p.membership.voters.records import VotersResponse
 from p2p.membership.voters.status_reports import VoterReport
 from p2p.notify.schemas import LOGS_BYTES_MAX, SentNotificationLogs
 from p2p.training.ddp_invitation import DdpInvitation
-from p2p.training.protocol import HelperAssignment, HelperRecruitRequest, RunHelpersRequest, WeightsRef
+from p2p.training.protocol import WeightsRef
 
 EVENT_BYTES_MAX = 16 << 10
 COMMAND_BYTES_MAX = 1 << 20  # the size limit of a log record (managers/log/log_format.py)
@@ -192,7 +190,6 @@ PEER_ROUTES = (
         status=204,
         body_bytes_max=UPLOAD_BYTES_MAX,
     ),
-    get("/cluster/audit-policy", "which guests are audited, and whose games are withdrawn", AuditPolicy, NODES),
     deny_guests(
         Route("POST", "/cluster/audits", NODES, "check a sample of a guest's games", AuditResult, AuditRequest)
     ),
@@ -218,28 +215,11 @@ PEER_ROUTES = (
     ),
     Route(
         "POST",
-        "/cluster/runs/{job}/helpers",
-        NODES,
-        "sent by nodes of 0.3.0 to recruit a helper; always declined with 409",
-        None,
-        HelperRecruitRequest,
-        status=204,
-    ),
-    Route(
-        "POST",
         "/cluster/runs/{job}/rounds",
         NODES,
         "train from the caller's weights for one round; responds with the change",
         WeightsRef,
         WeightsRef,
-    ),
-    Route(
-        "POST",
-        "/cluster/runs/{job}/team",
-        NODES,
-        "sent by nodes of 0.3.0 to plan a shared run; the plan is always one machine",
-        HelperAssignment,
-        RunHelpersRequest,
     ),
     Route(
         "POST",
@@ -257,7 +237,6 @@ PEER_ROUTES = (
         READERS,
     ),
     get("/cluster/standing", "whether this node is a voter, and its view of the other voters", VoterReport, NODES),
-    get("/cluster/schema", "the newest state schema that this node supports", SupportedSchema, NODES),
     get(
         "/cluster/digests",
         "digests of this node's replicated state at selected versions, which nodes compare to detect differences",

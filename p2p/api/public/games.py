@@ -29,7 +29,7 @@ from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.transport.client.signed_calls import CallError
 from p2p.transport.server import json_io
 from p2p.transport.server.error_responses import RequestError
-from ringrift_core.play.game_filter import GamesQuery, matches_query
+from ringrift_core.play.game_filter import GamesQuery
 from ringrift_core.play.schemas import (
     GameKind,
     GameRow,
@@ -84,8 +84,7 @@ class GameLookupApi:
         # The merged page stops at the newest cursor of any node, because that node's older games are still missing.
         cursors = (response.next for response in pages if response.next is not None)
         end_cursor = max(cursors, key=lambda cursor: parse_cursor(cursor)[0], default="")
-        # Filter again, because older nodes apply fewer filters.
-        rows = (row for response in pages for row in response.games if matches_query(row, query))
+        rows = (row for response in pages for row in response.games)
         return json_io.json_response(paginate_games(deduplicate_games(rows), end_cursor, query.limit))
 
     async def _list_live_games(self, request: web.Request) -> web.Response:

@@ -138,7 +138,6 @@ def _defer_job_response(source: NodeFacade, job: Job) -> Callable[[], JobRespons
         local.machines,
         source.settings,
         quarantined,
-        local.node_schemas(),
     )
     activity = source.job_activity.get(job.id)
     entries = source.journal.latest(EVENTS_KEPT_MAX)

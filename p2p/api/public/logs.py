@@ -236,7 +236,7 @@ class LogsApi:
     async def _redact_secrets(self, lines: tuple[str, ...]) -> tuple[str, ...]:
         """Clip the lines, and hide this node's secrets in them.
 
-        Lines from other nodes need this too, because guests and older nodes know fewer secrets.
+        Lines from other nodes need this too, because guests know fewer secrets.
         """
         clipped = (line[:NODE_LINE_CHARS_MAX] for line in lines)
         return await run_in_thread(partial(redact_lines, clipped, tuple(self._secrets()))) if lines else ()

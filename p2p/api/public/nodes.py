@@ -51,9 +51,6 @@ from p2p.transport.server.json_io import Handlers, get_query_param, json_respons
 ROWS_TTL_S = 1.0
 ROWS_TTL_PER_BUILD_TIME = 10  # rows are cached for at least this multiple of the time that they took to build
 LEADER_S = 2.0  # how long to wait for the leader before this node reports what it knows itself
-# Marks a response that has totals after its rows. An older leader sends only rows, and cannot filter them.
-TOTALS_MARKER = b'"causes":'
-TOTALS_BYTES_MAX = 1000  # the marker is within this many bytes of the end of a response
 ANY = "any"
 CAUSES = (ANY, *get_args(CauseKind))
 FIELDS = frozenset(NodeRow.model_fields)
@@ -123,9 +120,7 @@ def node_list_handlers(source: NodeFacade, peers: PeerQueryForwarder, table: Nod
         leader = source.state.roles.get(LEADER)
         if leader is not None and peers.should_forward_to(request, leader.node):
             with suppress(RequestError):
-                content = await peers.fetch_bytes(leader.node, request.raw_path, LEADER_S)
-                if TOTALS_MARKER in content[-TOTALS_BYTES_MAX:]:
-                    return raw_json_response(content)
+                return raw_json_response(await peers.fetch_bytes(leader.node, request.raw_path, LEADER_S))
 
         rows = await table.get_rows()
         caller = request.get(SENDER, source.settings.node.node_id)
@@ -274,16 +269,6 @@ class ResourceUsageApi:
             with suppress(RequestError):
                 return await self._peers.fetch_bytes(leader, "/usage", LEADER_S)
 
-            # An older leader lacks /usage, but its list of nodes has the current figures.
-            with suppress(RequestError):
-                rows = (await self._peers.fetch_record(leader, "/nodes", NodesResponse, LEADER_S)).nodes
-                samples |= {
-                    row.node_id: pack_heartbeat_usage(row.resources, row.gpu_devices)
-                    for row in rows
-                    if row.alive and row.resources is not None
-                }
-                note = f"The leader {leader} did not provide a history; it may be running an older version."
-
         build = partial(build_cluster_usage, self._local.state, samples, self._history, note, self._source.board.voters)
         return await run_in_thread(lambda: build().model_dump_json())
 
@@ -308,7 +293,7 @@ class ResourceUsageApi:
         if (leader := self._find_remote_leader(request)) is not None:
             return json_response(await self._peers.fetch_record(leader, path, NodeUsageResponse))
         timeline = self._history.timeline(node, since)
-        note = f"Recorded by {local.name} while it was the leader: {node} is down or running an older version."
+        note = f"Recorded by {local.name} while it was the leader: {node} is down."
         return await build_response_in_thread(lambda: NodeUsageResponse(**dict(downsample(timeline)), note=note))
 
 

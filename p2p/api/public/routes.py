@@ -15,7 +15,6 @@ from p2p.api.schemas.cluster_settings import ClusterConfig, ConfigHistory, Confi
 from p2p.api.schemas.requests import EmptyBody, LessonPliesRequest, LoginRequest, NewGameRequest, PlyRequest
 from p2p.api.schemas.responses import EventsResponse, HealthResponse, LoginResponse
 from p2p.auth.principals import EVERYBODY, READERS
-from p2p.membership.upgrade_status import UpgradeStatus
 from ringrift_core.play import schemas as play
 from ringrift_core.serving import schemas as serving
 
@@ -243,7 +242,6 @@ PUBLIC_ROUTES = (
     deny_guests(get("/experiments", "the experiments, newest first", ExperimentList)),
     deny_guests(get("/experiments/{id}", "an experiment's plan, progress, cost and verdict", ExperimentReport)),
     deny_guests(get("/experiments/{id}/curves", "training losses of the base and the variants", ExperimentCurves)),
-    get("/upgrade", "the cluster's state schema, and which members support the newest one", UpgradeStatus),
     get("/package/{digest}", "the source archive that rented machines install, by its SHA-256", None, EVERYBODY),
     deny_guests(
         get("/summary", "what got stronger, what it cost, and what to do next", ClusterSummary, queries=PERIOD)

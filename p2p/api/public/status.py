@@ -38,8 +38,6 @@ from p2p.transport.server.json_io import Handlers, json_response, raw_json_respo
 from ringrift_core.errors import StorageError
 
 LEADER_S = 2.0  # how long to wait for the leader's advice
-# Ids of rows about the whole cluster that a leader of an earlier release does not produce.
-UPGRADE_LINES = frozenset({"helpers"})
 # Ids of the leader's rows for conditions that the affected node also reports itself.
 FORWARDED_LINES = frozenset(f"{MEMBER_ROW} {kind}" for kind in ConditionType if kind not in OBSERVED_TYPES)
 HandlerWrapper = Callable[[Handler], Handler]
@@ -72,7 +70,7 @@ def advice_handlers(source: NodeFacade, via_leader: HandlerWrapper, machines: Fe
     query_leader = via_leader(local_advice)
 
     async def get_advice(request: web.Request) -> web.StreamResponse:
-        with suppress(RequestError, TimeoutError, ValidationError):  # an older version has no advice, or another schema
+        with suppress(RequestError, TimeoutError, ValidationError):
             async with asyncio.timeout(LEADER_S):
                 response, _ = await asyncio.gather(query_leader(request), source.board.refresh_if_stale())
             if isinstance(response, web.Response) and response.status == 200 and isinstance(response.body, bytes):
@@ -89,7 +87,7 @@ def advice_handlers(source: NodeFacade, via_leader: HandlerWrapper, machines: Fe
 def merge_advice(from_leader: Advice, own: Advice, node: str) -> Advice:
     """Return the leader's advice as `node` shows it, followed by the problems that only that node knows of."""
     leader_ids = {row.id for row in from_leader.advice}
-    own_rows = (row for row in own.advice if (row.node == node or row.id in UPGRADE_LINES) and row.id not in leader_ids)
+    own_rows = (row for row in own.advice if row.node == node and row.id not in leader_ids)
     leader_rows = (row for row in from_leader.advice if not (row.node == node and row.id in FORWARDED_LINES))
     usable_rows = (_strip_unusable_remedy(node, row) for row in leader_rows)
     return from_leader.model_copy(update={"advice": (*usable_rows, *own_rows)})

@@ -100,7 +100,7 @@ class ClusterSetting(StateRecord):
 class ClusterConfig(StateRecord):
     """The cluster-wide settings, and what this node has set locally."""
 
-    revision: Count  # 0: the upgrade is not finalized, so these are the settings of this node
+    revision: Count  # 0: the cluster has stored none yet, so these are the settings of this node
     writable: bool
     reason: str  # why the settings are not writable
     settings: tuple[ClusterSetting, ...]

@@ -63,7 +63,7 @@ class ModelsResponse(StateRecord):
     """Nets of all configurations, the latest first."""
 
     models: tuple[ModelRow, ...]
-    total: int = 0  # matching nets, including those beyond the limit; nodes of 0.4.0 send none
+    total: int = 0  # matching nets, including those beyond the limit
 
 
 class NodesResponse(StateRecord):
@@ -213,7 +213,7 @@ class ShouldRollbackResponse(StateRecord):
 
     should_rollback: bool
     reason: str
-    # The thresholds that were applied, if the query has set any. Earlier releases ignore the query.
+    # The thresholds that were applied, if the query has set any.
     thresholds: dict[str, float] | None = Field(default=None, exclude_if=lambda value: value is None)
 
 

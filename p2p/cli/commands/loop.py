@@ -309,14 +309,13 @@ async def commit_command_offline(settings: "Settings", payload: "CommandPayload"
     import secrets
 
     from managers.runtime.clock import SteadyClock
-    from managers.state.commands import CommandEnvelope
-    from managers.state.versioned_codec import encode_command
+    from managers.state.commands import CommandEnvelope, encode
     from p2p.node.data_folder import open_stopped_node_state
 
     async with open_stopped_node_state(settings) as consensus:
         at = SteadyClock(at_least=consensus.state.now)()
         command = CommandEnvelope(client=f"command line/{secrets.token_hex(8)}", sequence=1, at=at, body=payload)
-        return await consensus.propose(encode_command(command, consensus.state), COMMIT_S)
+        return await consensus.propose(encode(command), COMMIT_S)
 
 
 def run_coroutine[T](work: Coroutine[None, None, T]) -> T:

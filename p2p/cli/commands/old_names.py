@@ -1,4 +1,4 @@
-"""`ringrift old-names`: shows what replaces the documented names of earlier versions."""
+"""`ringrift old-names`: shows what replaces the documented names of the original service."""
 
 from typing import Annotated
 

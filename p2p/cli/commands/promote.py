@@ -96,7 +96,7 @@ def promote(
             target = RollbackRequest.from_target(key, resolve_rollback_target(cluster, to_version, key), reason)
             code = command.run_rollback_command(settings, target, as_json=as_json, http=http)
         else:
-            model_path, key = locate_model(cluster, path, (game, board_type, num_players), dry_run=dry_run)
+            model_path, key = locate_model(cluster, path, (game, board_type, num_players))
             request = PromotionRequest.from_key(key, model_path, gauntlet_games=games, force=force, reason=reason)
             code = command.promote_net(settings, request, dry=dry_run, sync=sync_to_cluster, as_json=as_json, http=http)
     raise typer.Exit(code)

@@ -102,4 +102,4 @@ def _adapt_to_cluster(arguments: "TournamentArguments", data_dir: Path) -> "Tour
     cluster = ClusterLookup(NodeTarget(data_dir=data_dir))
     names = parse_agent_names(arguments.agents) if arguments.agents else ()
     players = [cluster.localize_player(player, arguments.game) for player in names]
-    return replace(arguments, agents="", nets=(*players, *arguments.nets), needs_format_1=cluster.schema == 1)
+    return replace(arguments, agents="", nets=(*players, *arguments.nets))

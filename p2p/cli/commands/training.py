@@ -100,8 +100,6 @@ def train(
         options["root_share"] = root_share
     options |= parse_training_overrides(assignments or [])
     with _open_training_shards(data, data_dir, game, out) as folders:
-        if data_dir is not None and "net_version" not in options:
-            options["net_version"] = _choose_net_version(data_dir, out)
         compile_kernels()
         options["data"] = folders
         raise typer.Exit(run_train_command(options, seed=seed, processes=processes, as_json=as_json))
@@ -212,27 +210,13 @@ def _look_up_cluster(data_dir: Path) -> "ClusterLookup":
 
 
 def _locate_parent(parent: Path, data_dir: Path | None, game: str) -> Path:
-    from managers.promotion.net_importer import choose_readable_expert
     from ringrift_core.game.config_key import ConfigKey
     from ringrift_core.players.names import net_file_path
 
     if data_dir is not None:
         cluster = _look_up_cluster(data_dir)
         parent = Path(cluster.localize_player(str(parent), game))
-        if not parent.is_file():
-            parent = Path(choose_readable_expert(str(parent), cluster.schema))
     return net_file_path(parent, ConfigKey.parse(game))
-
-
-def _choose_net_version(data_dir: Path, run: Path) -> int | None:
-    """Return net version 1 for a new run if the cluster accepts no other, or None to leave the choice to the run."""
-    from managers.promotion.net_importer import NEW_NETS_SCHEMA
-    from ringrift_core.training.run_files.run_folder import RUN_FILE
-
-    if (run / RUN_FILE).exists() or _look_up_cluster(data_dir).schema >= NEW_NETS_SCHEMA:
-        return None
-    typer.echo("note: using training.net_version=1, because the cluster's upgrade is not finalized", err=True)
-    return 1
 
 
 @contextmanager

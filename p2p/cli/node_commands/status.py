@@ -34,9 +34,7 @@ PeriodOption = Annotated[
     typer.Option("--period", help="What to summarize: budget (since the last rent --budget), all, or a time like 12h."),
 ]
 SummaryOption = Annotated[bool, typer.Option("--summary", help="Show only the summary, also with --json.")]
-NO_SUMMARY = (
-    "note: no summary is available from this address; it needs the main port of a healthy node of 0.5.0 or later"
-)
+NO_SUMMARY = "note: no summary is available from this address; it needs the main port of a healthy node"
 
 
 def status(
@@ -96,7 +94,7 @@ def _fetch_or_read_stored(node: NodeTarget, path: str) -> bytes:
 
 
 def fetch_summary(node: NodeTarget, path: str) -> "ClusterSummary | None":
-    """Request the summary. Return None if the node fails to build it, or does not offer it, like 0.4.0."""
+    """Request the summary. Return None if the node fails to build it or does not offer it at this address."""
     from managers.report.summary.records import ClusterSummary
 
     try:

@@ -54,9 +54,7 @@ def create(
             f"a token can last from {FOR_S_MIN // 60} minute to {FOR_S_MAX / 86_400:g} days, not {for_time}",
             param_hint="--for",
         )
-    body: dict[str, object] = {"for_s": for_s, "uses": uses}
-    if look:  # older nodes refuse this field
-        body["look"] = True
+    body: dict[str, object] = {"for_s": for_s, "uses": uses, "look": look}
     _print_tokens(call_node(resolve_node_target(url, data_dir), "/admin/tokens", "POST", body), as_json=as_json)
 
 

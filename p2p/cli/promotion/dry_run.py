@@ -4,7 +4,7 @@ import asyncio
 import shutil
 from pathlib import Path
 
-from managers.jobs.outcome_parser import fit_to_schema, parse_outcome
+from managers.jobs.outcome_parser import parse_outcome
 from managers.jobs.spec_builder import build_job_spec
 from managers.machine.node_folder import NodeFolder
 from managers.promotion.records import DryRunGauntletPlan, PromotionRequest, PromotionResult
@@ -13,7 +13,6 @@ from managers.runtime.live_settings import resolve_settings
 from managers.state.cluster_state import ClusterState
 from managers.state.ports import JobMessage
 from managers.state.records.tasks import GauntletOutcome, GauntletTask
-from managers.state.schema import SCHEMA_NEWEST
 from p2p.cli.promotion.operations import find_running_node, show_gauntlet_progress
 from p2p.client.promotion_client import ShowMessage
 from p2p.node.data_folder import open_stopped_node_state
@@ -56,7 +55,7 @@ def dry_run_promotion(settings: Settings, request: PromotionRequest, show_messag
     run_gauntlet(spec.model_copy(update={"candidate": candidate, "work": work_folder}), emit, lambda: False)
     shutil.rmtree(work_folder, ignore_errors=True)
 
-    outcome = fit_to_schema(parse_outcome(job, final_reports[-1]), SCHEMA_NEWEST)
+    outcome = parse_outcome(job, final_reports[-1])
     assert isinstance(outcome, GauntletOutcome), "a gauntlet was played"
     assert isinstance(job.task, GauntletTask), "a gauntlet is planned"
     return dry_run_result(job.task, outcome)
@@ -69,7 +68,7 @@ async def _plan_gauntlet(settings: Settings, request: PromotionRequest) -> DryRu
     state = await _load_stored_state(settings)
     effective_settings = resolve_settings(settings, state, prefer_local=True)
     learner = state.learner(str(request.config_key))
-    return plan_gauntlet(learner, effective_settings, request.gauntlet_games, state.common_search_version)
+    return plan_gauntlet(learner, effective_settings, request.gauntlet_games, state.search_version)
 
 
 async def _load_stored_state(settings: Settings) -> ClusterState:

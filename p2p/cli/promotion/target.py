@@ -7,7 +7,7 @@ from pathlib import Path
 
 import typer
 
-from managers.promotion.net_importer import choose_readable_expert, model_path_for_digest, require_readable_net
+from managers.promotion.net_importer import model_path_for_digest
 from managers.promotion.net_resolver import DIGEST_PREFIX, UnknownNetError, bundled_net_name
 from p2p.cli.cluster_lookup import ClusterLookup
 from p2p.cli.shared_options import resolve_game
@@ -24,23 +24,16 @@ from ringrift_core.storage import read_bounded
 GameOptions = tuple[str | None, str | None, int | None]  # --game, --board-type and --num-players
 
 
-def locate_model(cluster: ClusterLookup, path: Path, options: GameOptions, *, dry_run: bool) -> tuple[Path, ConfigKey]:
-    """Return the path at which the node finds the net of --model, and its game. Uploads a file to a remote node.
-
-    Raises NotFinalizedError for a net that must not be registered in the local folder yet.
-    """
+def locate_model(cluster: ClusterLookup, path: Path, options: GameOptions) -> tuple[Path, ConfigKey]:
+    """Return the path at which the node finds the net of --model, and its game. Uploads a file to a remote node."""
     http = cluster.node.http
     if bundled_net_name((), str(path)) and (http is not None or bundled_net_name(cluster.nets, str(path))):
         key = cluster.choose_game(*options)
-        if http is None:
-            path = Path(choose_readable_expert(str(path), cluster.schema))
         path = resolve_model_argument(path, key, http)
     elif http is None:
         path, key = _locate_in_folder(cluster, path, options)
     else:
         path, key = _locate_on_remote_node(cluster, path, options)
-    if http is None and not dry_run and os.path.isfile(path):
-        require_readable_net(path, cluster.schema)
     return path, key
 
 

@@ -45,7 +45,7 @@ def format_log_tail(tail: LogTail) -> list[str]:
 def _build_summary_fields(job: JobDetail) -> dict[str, object]:
     speed = None
     if job.per_s is not None:
-        is_training = job.kind in {"training", "helper", "rival"}
+        is_training = job.kind in {"training", "helper"}
         speed = f"{job.per_s:,.2f} steps per second" if is_training else f"{3600 * job.per_s:,.0f} games per hour"
     return {
         "Job": job.id,

@@ -3,7 +3,6 @@
 from collections.abc import Iterator, Mapping, Set
 from datetime import UTC, datetime
 
-from managers.state.schema import FINALIZE_COMMAND
 from p2p.api.schemas.cluster_settings import (
     ClusterConfig,
     ConfigChangeResult,
@@ -42,7 +41,7 @@ def format_settings_change(result: ConfigChangeResult) -> Iterator[str]:
 def format_history(history: ConfigHistory) -> Iterator[str]:
     """Yield a line for each revision, followed by its changes."""
     if not history.revisions:
-        yield f"no history yet: each node uses its own settings until you run `{FINALIZE_COMMAND}`"
+        yield "no history yet: the leader has not stored the cluster's settings"
     for entry in history.revisions:
         time = f"{datetime.fromtimestamp(entry.at, UTC):%Y-%m-%d %H:%M:%S} UTC"
         reason = f": {format_value(entry.reason)}" if entry.reason else ""

@@ -11,7 +11,6 @@ from rich.text import Text
 from managers.events.records import ActivityLine
 from managers.report.diagnostics.advice import FROM_SCRATCH_HINT, build_advice, is_starting_from_scratch
 from managers.report.diagnostics.problems import champion_label, own_conditions
-from managers.report.diagnostics.status_adapter import restore_conditions
 from managers.report.learning.strength_text import describe_strength, format_champion_elo
 from managers.report.status_records import ChampionStatus, GameStatus, JobStatusRow, NodeStatus
 from managers.report.summary.records import ClusterSummary
@@ -115,7 +114,7 @@ def render_header(status: NodeStatus) -> Text:
 
 def render_advice(status: NodeStatus, summary: ClusterSummary | None = None) -> Iterator[Text]:
     """Render the problems and their costs, without what `summary` has said. Without one, a headline comes first."""
-    advice = build_advice(restore_conditions(status) if summary is None else status)
+    advice = build_advice(status)
     if summary is None:
         other_rows = [row for row in advice.advice if row is not advice.headline_row]
         # A headline may quote the most costly problem, which follows anyway.

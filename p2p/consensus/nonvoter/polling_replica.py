@@ -26,8 +26,6 @@ from managers.state.cluster_state import ClusterState, CommandResult, is_large_c
 from managers.state.ports import BusyError, LeaderAwareConsensus
 from managers.state.records.base import Count, StateRecord
 from managers.state.records.members import LEADER
-from managers.state.schema import SCHEMA_NEWEST
-from managers.state.versioned_codec import decode_result
 from p2p.consensus.nonvoter.codec import (
     RESPONSE_BYTES_MAX,
     STATE_BYTES_MAX,
@@ -122,8 +120,6 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
         chance: Callable[[], float],
         timing: NonVoterTiming | None = None,
         copy: Path | None = None,
-        *,
-        schema_min: int = 1,
     ) -> None:
         """Create a replica with an empty state.
 
@@ -131,7 +127,6 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
             contacts: The nodes to poll while the state names no voter.
             chance: Returns random numbers from 0 to 1.
             copy: The file in which to keep a copy of the state, or None to keep no copy.
-            schema_min: The state schema that the cluster had in this node's last run.
         """
         super().__init__(machine)
         self._calls = calls
@@ -140,7 +135,6 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
         self._random = chance
         self._timing = timing or NonVoterTiming()
         self._copy = copy
-        self._schema_min = schema_min
         self._copied_version = 0  # the version of the copy on disk
         self._contact = _VoterContactState(0.0)
         self._tasks = asyncio.TaskGroup()
@@ -200,7 +194,7 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
             async with asyncio.timeout(timeout_s):
                 response = await self._forward_proposal(body, asyncio.get_running_loop().time() + timeout_s)
                 await self._wait_for_version(response.version, timeout_s)
-                return decode_result(response.result)
+                return response.result
         finally:
             self._waiting_proposals -= 1
 
@@ -359,7 +353,7 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
         """Request updates from a voter and apply them. Returns False when that fails."""
         timing = self._timing
         since = 0 if self._needs_resync else self._version
-        is_untested = voter != self._contact.voter and self._state.schema_version == SCHEMA_NEWEST
+        is_untested = voter != self._contact.voter
         wait_s = min(timing.wait_s, timing.first_wait_s) if is_untested else timing.wait_s
         path = f"/cluster/watch?since={since}&wait={wait_s:.0f}&copied={self._copied_version}"
 
@@ -389,14 +383,11 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
         if not self._loaded.is_set():
             turn += int(self._random() * len(self.voters))
         self._contact = _VoterContactState(asyncio.get_running_loop().time(), turn=turn, voter=voter)
-        if self._state.schema_version < SCHEMA_NEWEST and isinstance(response, RecordBatch) and not response.payloads:
-            # Rotate, because a voter that is too old for a finalized upgrade also responds without updates.
-            self._contact.turn += 1
         self._loaded.set()
         return True
 
     async def _fetch_updates(self, voter: str, path: str, timeout_s: float) -> RecordBatch | WatchSnapshotChunk:
-        path += "&zlib=1"  # voters of earlier releases ignore it
+        path += "&zlib=1"
         content = await self._calls.request(voter, "GET", path, timeout_s=timeout_s, bytes_max=RESPONSE_BYTES_MAX)
         return decode_response(content)
 
@@ -454,9 +445,6 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
             chunk = response
 
         state = await asyncio.to_thread(self._machine.load, bytes(content))
-        own_schema = self._state.schema_version if self._loaded.is_set() else 1
-        if state.schema_version < max(self._schema_min, own_schema):
-            raise ValueError("its state is from before the upgrade was finalized; upgrade RingRift there")
 
         is_resync = self._needs_resync
         self._needs_resync = False

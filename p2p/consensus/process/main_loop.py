@@ -127,9 +127,9 @@ class VoterRunner:
 
     # ---- events of the connections ----
 
-    def on_connected(self, peer: str, version: int) -> None:
+    def on_connected(self, peer: str) -> None:
         """Handle a new connection to a peer."""
-        self._raft.on_connected(peer, is_old=version == 1)
+        self._raft.on_connected(peer)
         self._due.set()
         self._send_pipe_heartbeat()
 
@@ -251,7 +251,6 @@ class VoterRunner:
 
     def _drop_outdated_peers(self, effects: list[RaftEffect]) -> list[RaftEffect]:
         """Disconnect the voters that are too old for the log, before any of these effects reaches them."""
-        self.links.enforce_min_schema(self._raft.required_schema)
         return effects
 
     def _execute_effect(self, effect: RaftEffect) -> None:
@@ -346,7 +345,6 @@ async def _run_voter(pipe: ControlPipe, messages: AsyncGenerator[pipe_messages.T
             VoterConnections(identity, runner, secrets.token_bytes, link_timing) as runner.links,
             asyncio.TaskGroup() as tasks,
         ):
-            runner.links.enforce_min_schema(raft.required_schema)
             asyncio.get_running_loop().add_reader(dialled, _receive_passed_socket, dialled, runner.links)
             loops = [tasks.create_task(runner.tick_loop()), tasks.create_task(runner.pipe_heartbeat_loop())]
             if timing is LAN:

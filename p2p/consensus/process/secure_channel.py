@@ -29,11 +29,12 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from p2p.auth.node_key import KEY_BYTES, SIGNATURE_BYTES, NodeKey, verify_signature
+from p2p.auth.release_check import ONE_RELEASE_REMEDY
+from ringrift_core.config.version import VERSION
 from ringrift_core.errors import RingriftError
 
-# Oldest and newest supported protocol version. From 2 on an idle group sends less (raft/heartbeat_pacer.py).
-VERSIONS = (1, 5)
-VERSION_BY_SCHEMA = {1: 1, 2: 3, 3: 4, 4: 5}  # the oldest protocol version whose nodes support a state schema
+# The protocol version is the release as a number, such as 1203 for 0.12.3, so voters of two releases never connect.
+PROTOCOL_VERSION = int("".join(part.zfill(2) for part in VERSION.split(".")))
 HELLO_DOMAIN = "ringrift-raft/1"  # no other protocol begins with this
 PROOF_DOMAIN = b"ringrift-raft-proof/1"  # so that no signature made for another purpose is a valid proof
 KEYS_DOMAIN = b"ringrift-raft-keys/1"
@@ -126,22 +127,19 @@ class SecureChannel:
         random_bytes: RandomBytes,
         *,
         dialled: str | None = None,
-        oldest: int = 1,
     ) -> None:
         """Prepare one side of a handshake.
 
-        `dialled` is the node that this side has dialled, or None if the other side dialled. Peers must support at least
-        the protocol version `oldest`.
+        `dialled` is the node that this side has dialled, or None if the other side dialled.
         """
         self.peer: str | None = None  # the id of the other node, once it has proven its identity
-        self.version = 0  # the agreed protocol version; valid once `peer` is set
         self._me = me
         self._keys = keys
         self._dialled = dialled
         self._side = HandshakeSide.ACCEPTOR if dialled is None else HandshakeSide.DIALLER
         self._private = X25519PrivateKey.from_private_bytes(random_bytes(KEY_BYTES))
         public_key = self._private.public_key().public_bytes_raw()
-        versions = max(oldest, VERSIONS[0]), VERSIONS[1]
+        versions = PROTOCOL_VERSION, PROTOCOL_VERSION
         nonce = random_bytes(NONCE_BYTES)
         self._hello = HandshakeHello(self._side.value, *versions, me.cluster_id, me.node, public_key, nonce)
         self._claimed = ""  # the id that the other side claims, not proven yet
@@ -224,7 +222,6 @@ class SecureChannel:
         ciphers = FrameCipher(keys[:KEY_BYTES]), FrameCipher(keys[KEY_BYTES:])  # the dialler's, then the acceptor's
         self._out, self._in = ciphers if self._side is HandshakeSide.DIALLER else ciphers[::-1]
         self._claimed = peer_hello.node
-        self.version = min(self._hello.newest, peer_hello.newest)
         return (
             b"" if self._side is HandshakeSide.DIALLER else _prefix_length(own_content) + self._build_identity_proof()
         )
@@ -243,9 +240,8 @@ class SecureChannel:
             raise ChannelError(f"{name} belongs to the cluster {clusters}")
         if self._dialled not in {None, peer_hello.node}:
             raise ChannelError(f"expected {self._dialled} at this address, but {name} responded")
-        if max(peer_hello.oldest, own_hello.oldest) > min(peer_hello.newest, own_hello.newest):
-            versions = f"{peer_hello.oldest} to {peer_hello.newest}, this node {own_hello.oldest} to {own_hello.newest}"
-            raise ChannelError(f"{name} supports protocol versions {versions}; update both to the same release")
+        if (peer_hello.oldest, peer_hello.newest) != (own_hello.oldest, own_hello.newest):
+            raise ChannelError(f"{name} does not run RingRift {VERSION} like this node: {ONE_RELEASE_REMEDY}")
         if self._keys(peer_hello.node) is None:
             raise ChannelError(f"{name} is not a known voter")
 

@@ -26,7 +26,6 @@ WRITE_BYTES_MAX = 256 << 20
 STALL_S = 1.0  # a longer gap between two checks means that this process itself was stalled
 LINES_BURST = 20.0  # most warnings that are logged in a burst
 LINES_PER_S = 0.2
-TOO_OLD = "its release does not support the finalized state schema; upgrade it"
 
 logger = logging.getLogger(__name__)
 
@@ -38,7 +37,6 @@ class ConnectionTiming:
     handshake_s: float = 3.0  # time allowed from connecting to the verified proof
     idle_s: float = 5.0  # silence after which a connection is closed; errors then name the peer as missing
     keep_alive_s: float = 2.0  # time without sending after which an empty frame is sent
-    keep_alive_old_s: float = 0.5  # the same for peers with version 1, which close a connection after 2 s
     pause_min_s: float = 0.2  # first delay between attempts to dial; doubles, with jitter
     pause_max_s: float = 2.0
     larger_waits_s: float = 0.3  # the node with the larger id waits this long to dial, so that both rarely dial at once
@@ -51,8 +49,8 @@ WAN_LINKS = ConnectionTiming(handshake_s=6.0, idle_s=8.0)
 class ConnectionCallbacks(Protocol):
     """Callbacks for events of the connections."""
 
-    def on_connected(self, peer: str, version: int) -> None:
-        """Handle a new connection with the given protocol version. Any earlier one to this peer has already ended."""
+    def on_connected(self, peer: str) -> None:
+        """Handle a new connection. Any earlier one to this peer has already ended."""
 
     def on_disconnected(self, peer: str) -> None:
         """The connection to the peer has ended."""
@@ -80,11 +78,6 @@ class VoterConnection(asyncio.Protocol):
     def peer(self) -> str | None:
         """The id of the other node, once it has proven its identity."""
         return self._channel.peer
-
-    @property
-    def protocol_version(self) -> int:
-        """The protocol version that both sides support."""
-        return self._channel.version
 
     @property
     def dialler_id(self) -> str | None:
@@ -183,7 +176,6 @@ class VoterConnections:
         self._accepting: set[asyncio.Task[None]] = set()
         self._lines = RateLimitBucket(LINES_BURST, LINES_PER_S, LINES_BURST, 0.0)
         self._suppressed = 0
-        self._oldest_version = 1  # the oldest protocol version that peers may use
         self._round_trips: dict[str, float] = {}  # seconds, by peer
 
     @property
@@ -238,12 +230,6 @@ class VoterConnections:
         for node in self._peers.keys() - old_peers.keys():
             self._dials[node] = self._tasks.create_task(self._redial_loop(node), name=f"dial {node}")
 
-    def enforce_min_schema(self, schema: int) -> None:
-        """Close the connections to peers that do not support a state schema, and refuse such peers from now on."""
-        self._oldest_version = secure_channel.VERSION_BY_SCHEMA[schema]
-        for link in [link for link in self._live.values() if link.protocol_version < self._oldest_version]:
-            link.abort(TOO_OLD)
-
     def send(self, peer: str, frame: bytes) -> bool:
         """Send a frame to a peer. Returns False where it is not connected."""
         link = self._live.get(peer)
@@ -267,9 +253,7 @@ class VoterConnections:
 
     def create_channel(self, dialled: str | None) -> secure_channel.SecureChannel:
         """Create the secure channel of a new connection."""
-        return secure_channel.SecureChannel(
-            self._me, self.get_public_key, self._random_bytes, dialled=dialled, oldest=self._oldest_version
-        )
+        return secure_channel.SecureChannel(self._me, self.get_public_key, self._random_bytes, dialled=dialled)
 
     def admit_handshake(self, link: VoterConnection) -> bool:
         """Register a link for its handshake. Returns False when too many incoming ones are in progress."""
@@ -284,10 +268,6 @@ class VoterConnections:
         self._handshaking.discard(link)
         peer = link.peer
         assert peer is not None
-        if link.protocol_version < self._oldest_version:  # the minimum version was raised during the handshake
-            link.abort(TOO_OLD)
-            return
-
         old_link = self._live.get(peer)
         if old_link is not None:
             # A peer that dials again has lost its old connection. If both dialled, both sides keep the smaller id's.
@@ -297,7 +277,7 @@ class VoterConnections:
             old_link.abort("")
         self._live[peer] = link
         link.live = True
-        self._events.on_connected(peer, link.protocol_version)
+        self._events.on_connected(peer)
 
     def deliver_frame(self, link: VoterConnection, frame: bytes) -> None:
         """Report a frame of a live link."""
@@ -373,8 +353,5 @@ class VoterConnections:
                     link.received_s = now
                 if now - link.received_s > self.timing.idle_s:
                     link.abort(f"nothing was received for {self.timing.idle_s:g} s")
-                elif now - link.sent_s >= self._keep_alive_interval_s(link):
+                elif now - link.sent_s >= self.timing.keep_alive_s:
                     link.send(b"")
-
-    def _keep_alive_interval_s(self, link: VoterConnection) -> float:
-        return self.timing.keep_alive_s if link.protocol_version > 1 else self.timing.keep_alive_old_s

@@ -2,8 +2,7 @@
 
 While commands are written, every follower gets a heartbeat each `period_s`. Once all connected followers have responded
 and nothing is new, the group is idle: every `idle_s` one follower gets an `IdleHeartbeat`, in turn, and tells the
-others that the leader is alive. Followers of an older release expect every heartbeat, so a group with one of them is
-never idle.
+others that the leader is alive.
 """
 
 from collections.abc import Collection
@@ -16,7 +15,6 @@ RESPONSE_S = 0.3  # a follower that takes longer to respond gets every heartbeat
 
 @dataclass(slots=True)
 class _FollowerState:
-    is_old: bool  # whether it runs an older release
     latest: AppendEntries | None = None  # the last message to it
     sent_at: float = 0.0
     unacked_since: float | None = None
@@ -33,9 +31,9 @@ class HeartbeatPacer:
         self._idle_s = idle_s
         self._followers: dict[str, _FollowerState] = {}
 
-    def add_follower(self, peer: str, *, is_old: bool) -> None:
+    def add_follower(self, peer: str) -> None:
         """Register a connection to a peer."""
-        self._followers[peer] = _FollowerState(is_old)
+        self._followers[peer] = _FollowerState()
 
     def remove_follower(self, peer: str) -> None:
         """Register the loss of the connection to a peer."""
@@ -68,8 +66,7 @@ class HeartbeatPacer:
     def _is_group_idle(self, message: AppendEntries, voters: Collection[str], now: float) -> bool:
         """Return whether every connected voter has already received this same heartbeat and is responding."""
         return all(
-            not follower.is_old
-            and follower.latest == message
+            follower.latest == message
             and (follower.unacked_since is None or now - follower.unacked_since <= RESPONSE_S)
             for name, follower in self._followers.items()
             if name in voters

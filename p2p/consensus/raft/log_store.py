@@ -17,7 +17,6 @@ from managers.log.disk import LogFolderProtocol
 from managers.log.durable_log import DurableLog
 from managers.log.log_format import FRAME_BYTES_MAX, LENGTH, RECORD_BYTES_MAX
 from managers.log.log_recovery import read_log_folder
-from managers.state.schema_header import FINALIZE_KIND, read_finalize_target, read_snapshot_schema
 from p2p.consensus.raft import log_codec
 from p2p.consensus.raft.log_codec import entry_index
 from p2p.consensus.raft.snapshot import RaftSnapshot, snapshot_from_list
@@ -60,7 +59,6 @@ class RaftStore:
         self._removed: deque[log_codec.LogEntry] = deque()
         self._needs_full_write = False  # the next sync writes everything
         self._commit_due = False
-        self._added_schema = 1  # the highest state schema that an entry or snapshot has needed since `open`
         self.is_new = False  # the group was founded here after `open`, so this voter cannot have forgotten entries
 
     def open(self) -> None:
@@ -119,11 +117,6 @@ class RaftStore:
         return self._snapshot
 
     @property
-    def required_schema(self) -> int:
-        """The state schema that a reader of this log must support, even if its finalization is not committed yet."""
-        return max(self._log.required_schema, self._added_schema)
-
-    @property
     def size_bytes(self) -> int:
         """The size of all commands in the log."""
         return self._bytes
@@ -167,7 +160,6 @@ class RaftStore:
     def replace_snapshot(self, base: RaftSnapshot) -> None:
         """Set a new base snapshot. By the next `sync`, the log must begin with the two entries that it names."""
         self._snapshot = base
-        self._added_schema = max(self._added_schema, read_snapshot_schema(base.content))
         self._needs_full_write = True
         self.setRaftCommitIndex(max(self._hard_state.commit_index, entry_index(base.last)))
 
@@ -181,7 +173,6 @@ class RaftStore:
         After a StorageError they may or may not be on disk. A change of the commit index alone is written once a second
         at most, since the leader sends it again.
         """
-        self._log.bump_required_schema(self._added_schema)
         if self._needs_full_write:
             self._rewrite_whole_store()
         elif self._removed or self._durable_entries < len(self._entries) or self._is_hard_state_dirty():
@@ -278,10 +269,6 @@ class RaftStore:
         self._entries.append(entry)
         self._bytes += len(command)
         self._index_voter_changes((entry,))
-        if FINALIZE_KIND in command:
-            payloads = log_codec.decode_payloads(command)
-            schemas = (read_finalize_target(payload[log_codec.TAG_BYTES :]) for payload in payloads)
-            self._added_schema = max((self._added_schema, *schemas))
 
     def clear(self) -> None:
         """Remove all entries."""

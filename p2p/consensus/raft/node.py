@@ -102,9 +102,9 @@ class RaftNode:
         self._election.timeout_s = timing.leader_lease_s
         self._core.set_timeouts(timing)
 
-    def on_connected(self, peer: str, *, is_old: bool = False) -> None:
-        """Register a connection to a peer. With `is_old`, its release does not know the messages of an idle group."""
-        self._heartbeats.add_follower(peer, is_old=is_old)
+    def on_connected(self, peer: str) -> None:
+        """Register a connection to a peer."""
+        self._heartbeats.add_follower(peer)
         self._core.mark_connected(peer)
         if self._vote_hold.is_active and not self._store.must_not_vote:  # the peer has probably just started too
             end = self._core.log_end
@@ -213,11 +213,6 @@ class RaftNode:
         """Like `tick`, but `SnapshotInstalled` and `PayloadsCommitted` rebuild the whole applied state."""
         self._needs_replay = True
         return self.tick()
-
-    @property
-    def required_schema(self) -> int:
-        """The state schema that peers must support. The caller disconnects all others before it sends any frame."""
-        return self._store.required_schema
 
     @property
     def next_tick_in_s(self) -> float:

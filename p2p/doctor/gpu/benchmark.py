@@ -15,7 +15,6 @@ from pathlib import Path
 
 import psutil
 
-from managers.deciders.learning.recipe import TRAINED
 from managers.jobs.gpu.allocator import WHOLE_GPU_PREFIX, cuda_device_id, cuda_visible_devices
 from managers.jobs.local.launcher import JOB_COMMAND, LocalLauncher
 from managers.jobs.node_context import JobNodeContext
@@ -42,6 +41,7 @@ from ringrift_core.config.environment import cache_dir
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError
 from ringrift_core.system.resources import usable_cores
+from ringrift_core.training.stages import TRAINED
 
 NET_COMMAND = (sys.executable, "-P", "-m", "p2p.doctor.gpu.bare_net")
 ALL_REDUCE_COMMAND = (sys.executable, "-P", "-m", "p2p.doctor.gpu.all_reduce")

@@ -5,7 +5,7 @@ results. Each node deletes what it has copied of that guest's games. When a pers
 copied again.
 
 Withdrawals are in the replicated state. A node first saves its decision in a file, so that it applies without a quorum.
-Before schema 3, nodes exchange these files in their manifests instead. Thread-safe; methods that write the file block.
+Thread-safe; methods that write the file block.
 """
 
 import asyncio
@@ -63,11 +63,6 @@ class GuestGameBlocklist:
             self._cache = cache
         return cache.merged
 
-    @property
-    def is_replicated(self) -> bool:
-        """Whether the cluster's state schema is recent enough to store withdrawals."""
-        return self._node.state.schema_version >= SetWithdrawal.SINCE
-
     def __contains__(self, guest: object) -> bool:
         """Return whether the games of a guest are withdrawn."""
         decision = self.known.get(guest) if isinstance(guest, str) else None
@@ -94,7 +89,7 @@ class GuestGameBlocklist:
     async def publish(self) -> None:
         """Add this node's newer decisions to the replicated state. The next call retries those that fail."""
         node = self._node
-        if not self.is_replicated or node.state.is_guest(node.name) or node.is_write_blocked():
+        if node.state.is_guest(node.name) or node.is_write_blocked():
             return
         for guest, withdrawal in self.known.items():
             stored = node.state.withdrawals.get(guest)
@@ -112,11 +107,6 @@ class GuestGameBlocklist:
         previous = self.known.get(guest)
         at = self._node.clock() if previous is None else max(self._node.clock(), previous.at + 1)
         self._save({guest: GuestWithdrawal(at=at, why=reason)})
-
-    def merge(self, reported: Mapping[str, GuestWithdrawal]) -> None:
-        """Merge the withdrawals that another node reports. That node must not be a guest."""
-        if not self.is_replicated:
-            self._save(reported)
 
     def _save(self, withdrawals: Mapping[str, GuestWithdrawal]) -> None:
         with self._lock:

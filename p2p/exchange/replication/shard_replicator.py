@@ -197,7 +197,7 @@ class ShardReplicator:
         """Return the neighbours that hold each shard, omitting guests' shards that are withdrawn or already counted."""
         listed = self._files.peers.holders_by_digest("shard", among=alive.polled_neighbours)
         holders = self._source.without_withdrawn(listed)
-        counted_elsewhere = set(filter(self._files.policy.is_audit_suspended, alive.guests))
+        counted_elsewhere = set[str]()
         if alive.ring is not None:
             counted_elsewhere |= alive.guests & alive.ring.predecessors({alive.me})
         return self._source.without_already_counted(holders, counted_elsewhere)

@@ -21,7 +21,6 @@ from p2p.exchange.file_catalogue import FileCatalogue
 from p2p.exchange.manifests import (
     CHUNK_BYTES_MIN,
     ChunkDigestList,
-    GuestWithdrawal,
     ManifestPage,
     paginate_refs,
 )
@@ -50,7 +49,6 @@ def blob_handlers(
     catalogue: FileCatalogue,
     champions: Callable[[], Mapping[str, str]],
     awaited: Callable[[], Mapping[str, PendingNetDownload]],
-    withdrawn: Callable[[], Mapping[str, GuestWithdrawal]],
     incoming: ActiveDownloads,
     speed: UploadSpeedMeter,
     get_receipts: Callable[[], Receipts] = dict,
@@ -82,7 +80,6 @@ def blob_handlers(
             next=next_cursor,
             champions=dict(champions()),
             awaited=dict(awaited()),
-            withdrawn=dict(withdrawn()),
             receipts=dict(get_receipts()) if parse_int_param(request, "receipts", 0, 1, 0) else {},
             since=None if delta is None else delta.before,
             gone=() if delta is None else delta.gone,

@@ -77,13 +77,9 @@ def own_raft_address(node: NodeSettings, addresses: Sequence[str]) -> str:
 def member_raft_addresses(member: Member, responded_at: str | None) -> tuple[str, ...]:
     """Return the addresses at which other voters may reach a member, the best first.
 
-    `responded_at` is an address at which the member has just responded, if any. Nodes of release 4229e15 use a separate
-    port for Raft, the next one after the node's.
+    `responded_at` is an address at which the member has just responded, if any.
     """
     addresses = [responded_at, member.raft_address, *member.addresses]
-    if responded_at is not None and member.raft_address not in {"", *member.addresses}:
-        host, _, port = responded_at.rpartition(":")
-        addresses.insert(0, f"{host}:{int(port) + 1}")
     return tuple(dict.fromkeys(address for address in addresses if address))
 
 

@@ -21,6 +21,7 @@ from managers.state.records.members import Member
 from p2p.auth.node_key import NodeKey, decode_base64url, encode_base64url, verify_signature
 from p2p.transport.request_source import is_loopback, normalize_address
 from p2p.transport.server.rate_limiter import PeerRateLimiter, RateLimit
+from ringrift_core.config.version import VERSION
 from ringrift_core.errors import RingriftError
 
 DOMAIN = b"ringrift-reach/1"  # signed too, so that no signature made for another purpose is valid here
@@ -28,7 +29,6 @@ NONCE_BYTES = 16
 # Marks the nonces with which this process searches for its clone.
 OWN_NONCE_PREFIX = secrets.token_hex(NONCE_BYTES // 2)
 NAMED_MAX = 8  # most addresses that a request may name
-UNSUPPORTED_CODES = frozenset({"not_found", "no_credential"})  # error codes of releases that do not support key proofs
 PEER_RATE = RateLimit(burst=20.0, per_s=0.5)  # requests of one peer
 TOTAL_RATE = RateLimit(burst=100.0, per_s=5.0)
 
@@ -59,6 +59,7 @@ class KeyProof(StateRecord):
     """The signature of a nonce by the key of the node that answers."""
 
     signature: Annotated[str, Field(max_length=86)]
+    release: str = VERSION
 
 
 class KeyProofRequester(Protocol):
@@ -146,13 +147,13 @@ async def find_proven_addresses(
 
 
 async def is_member_at_address(prover: KeyProofRequester, member: Member, address: str) -> bool:
-    """Return whether a member proves its key at an address, or is a node of 0.1.0, which signs no nonces."""
+    """Return whether a member proves its key at an address."""
     request = KeyProofRequest(nonce=secrets.token_hex(NONCE_BYTES))
     try:
         proof = await prover.request_key_proof(address, request, member.public_key)
         return is_valid_proof(member.public_key, request, proof)
-    except RingriftError as error:
-        return getattr(error, "code", "") in UNSUPPORTED_CODES and not member.is_guest
+    except RingriftError:
+        return False
 
 
 async def merge_dial_back_results(requests: Iterable[Awaitable[DialBackResponse]]) -> tuple[str, ...] | None:

@@ -13,17 +13,14 @@ from typing import TYPE_CHECKING, Annotated
 
 from pydantic import Field, ValidationError
 
-from managers.cluster.hardware_reports import PROTOCOL, PROTOCOL_OLDEST
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Join
 from managers.state.field_bounds import OUT_OF_BOUNDS, describe_out_of_bounds
 from managers.state.records.base import Address, ClusterId, Count, PublicKey, StateRecord, Text
 from managers.state.records.members import MEMBERS_MAX
-from managers.state.schema import SCHEMA_NEWEST
 from p2p.auth.node_key import NodeKey, decode_base64url, encode_base64url, verify_signature
 from p2p.auth.refusal import Refusal
 from p2p.auth.request_signatures import NONCE_BYTES, TIMESTAMP
-from p2p.auth.schema_fence import check_schema_support
 from p2p.membership.join import bootstrap
 from p2p.membership.join.bootstrap import NodeInfo, NodeName
 from p2p.transport.server.rate_limiter import PeerRateLimiter, RateLimit
@@ -121,15 +118,14 @@ class JoinAdmission:
         contacts = bootstrap.list_voter_contacts(state)
         return NodeInfo(node=name, life=self._process_id, cluster_id=state.cluster_id or None, contacts=contacts)
 
-    async def admit(self, request: JoinRequest, address: str, schema: int = SCHEMA_NEWEST) -> JoinResponse:
+    async def admit(self, request: JoinRequest, address: str) -> JoinResponse:
         """Check a request that came from `address` and add the node to the cluster.
 
-        Raises JoinRefusedError if that fails. `schema` is the newest state schema that the node supports.
+        Raises JoinRefusedError if that fails.
         """
         if (refusal := self._validate_request(request, address)) is not None:
             raise JoinRefusedError(refusal)
         record = Join.model_validate_json(request.record)
-        self._require_schema(record.node, schema)
 
         result = await self._node.proposer("ADMISSION").propose_once(record)
         if not result.accepted:
@@ -172,18 +168,7 @@ class JoinAdmission:
             return Refusal("other_audience", 401, text)
         if excess := describe_out_of_bounds(record):
             return Refusal(OUT_OF_BOUNDS, 403, f"the record of {record.node} is implausible: {excess}")
-        return self._check_replay(request) or _check_protocol_version(record) or self._check_name_conflicts(record)
-
-    def _require_schema(self, node: str, schema: int) -> None:
-        """Raise JoinRefusedError if a node is too old for the cluster's schema.
-
-        Only the leader's refusal is final. So the node keeps trying until it reaches the leader, which can then report
-        it in `/advice`.
-        """
-        state = self._node.state
-        if (refusal := check_schema_support(node, schema, state.schema_version)) is not None:
-            self._node.membership.schemas.record(state, node, schema, self._monotonic())
-            raise JoinRefusedError(refusal if self._node.is_leader else Refusal("refused", 409, refusal.message))
+        return self._check_replay(request) or self._check_name_conflicts(record)
 
     def _check_replay(self, request: JoinRequest) -> Refusal | None:
         now = self._wall()
@@ -220,18 +205,6 @@ class JoinAdmission:
             text = f"{record.node} has already started session {member.session}"
             return Refusal("old_session", 409, text, {"session": float(member.session)})
         return None
-
-
-def _check_protocol_version(record: Join) -> Refusal | None:
-    node = record.node
-    protocol = record.protocol
-    if protocol < PROTOCOL_OLDEST:
-        text = f"{node} uses protocol {protocol}, but this cluster needs at least {PROTOCOL_OLDEST}: update the node"
-        return Refusal("protocol_too_old", 409, text)
-    if protocol > PROTOCOL:
-        text = f"{node} uses protocol {protocol}, but this cluster uses {PROTOCOL}: update the cluster first"
-        return Refusal("protocol_too_new", 409, text)
-    return None
 
 
 def _list_member_infos(state: ClusterState) -> list[MemberInfo]:

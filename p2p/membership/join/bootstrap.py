@@ -26,6 +26,7 @@ from pydantic import Field
 from managers.state.cluster_state import ClusterState
 from managers.state.records.base import Address, ClusterId, StateRecord
 from ringrift_core.config.node_section import NODE_NAME, PEERS_MAX
+from ringrift_core.config.version import VERSION
 
 NodeName = Annotated[str, Field(pattern=f"^{NODE_NAME}$")]
 CONTACTS_MAX = 64
@@ -59,6 +60,7 @@ class NodeInfo(StateRecord):
     cluster_id: ClusterId | None = None  # the cluster that the node is in
     adopted: AdoptedClusterId | None = None  # the cluster that the node is waiting for
     contacts: Annotated[tuple[NodeContact, ...], Field(max_length=CONTACTS_MAX)] = ()  # the voters of its cluster
+    release: str = VERSION
 
 
 class FoundOrJoin(StrEnum):

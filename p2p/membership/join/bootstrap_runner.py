@@ -19,7 +19,6 @@ from managers.runtime.cancellation import exit_task_group
 from managers.state.commands import Join
 from managers.state.ports import BusyError
 from managers.state.records.base import StateRecord
-from managers.state.versioned_codec import is_old_style_guest_name
 from p2p.auth.node_key import NodeKey
 from p2p.membership.join import bootstrap
 from p2p.membership.join.admission import TEMPORARY_CODES, JoinRequest, JoinResponse, sign_join_request
@@ -336,8 +335,7 @@ class JoinService:
 def _extract_contacts(response: JoinResponse, contacted: NodeContact) -> tuple[NodeContact, ...]:
     """Return the contacts for later requests, voters first. The admitting member keeps the address that worked."""
     contacts_by_node = {contacted.node: contacted}
-    # Earlier releases also list guests, which must not see the cluster token.
-    for member in (info for info in response.members if not is_old_style_guest_name(info.node)):
+    for member in response.members:
         for address in member.addresses[:1]:
             contacts_by_node.setdefault(member.node, NodeContact(node=member.node, address=address))
     voters = {member.node for member in response.members if member.voter}

@@ -12,6 +12,7 @@ import aiohttp
 from pydantic import BaseModel, ValidationError
 
 from managers.state.printable_line import one_line
+from p2p.auth.release_check import ONE_RELEASE_REMEDY, OTHER_RELEASE
 from p2p.auth.token_credentials import CLUSTER_VARIABLE, Credentials
 from p2p.membership.addresses.dial_back import DialBackRequest, DialBackResponse, KeyProof, KeyProofRequest
 from p2p.membership.join.admission import JoinRequest, JoinResponse
@@ -25,6 +26,7 @@ from p2p.transport.client.failure_reasons import (
 )
 from p2p.transport.client.http_client import HttpClient
 from p2p.transport.tls.key_pins import FindPin, KeyPin, no_pin
+from ringrift_core.config.version import VERSION
 from ringrift_core.errors import RingriftError
 
 CONNECT_S = 3.0
@@ -115,12 +117,18 @@ class PreJoinClient:
         if response.status != 200:
             raise self._parse_refusal(address, response.status, response.content)
         try:
-            return model.model_validate_json(response.content)
+            parsed = model.model_validate_json(response.content)
         except ValidationError:
             raise PeerError(f"{address} sent a response that this version does not understand") from None
 
+        # One of these two is the first request to any peer, so nothing else reaches a node of another release.
+        if isinstance(parsed, NodeInfo | KeyProof) and parsed.model_dump(exclude_unset=True).get("release") != VERSION:
+            text = f"{address} does not run RingRift {VERSION} like this node: {ONE_RELEASE_REMEDY}"
+            raise PeerError(text, OTHER_RELEASE)
+        return parsed
+
     def _parse_refusal(self, address: str, status: int, content: bytes) -> PeerError:
-        """Return the error for a refusal: the peer's message, or advice if the token or the peer's version is wrong."""
+        """Return the error for a refusal: the peer's message, or advice if the token is wrong."""
         error_body = parse_error_body(content)
         if error_body is None:
             return PeerError(f"{address} returned status {status}, but not a valid RingRift response")
@@ -131,8 +139,6 @@ class PreJoinClient:
             message = f"it requires the cluster token: set {CLUSTER_VARIABLE} on all nodes"
         if code == "wrong_token":
             message = f"its cluster token is different or not set: set the same {CLUSTER_VARIABLE} on all nodes"
-        if code == "not_found":
-            message = "it runs a version that does not let nodes join: update it"
         return PeerError(f"{address}: {message}", code, error_body.details)
 
 

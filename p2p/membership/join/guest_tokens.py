@@ -19,7 +19,6 @@ from managers.state.commands import Invite
 from managers.state.records.base import ClusterId, Name, PublicKey, StateRecord, Text, Time
 from managers.state.records.members import NodeTrustOrigin
 from managers.state.records.tokens import Expiry, GuestOrigin
-from managers.state.versioned_codec import new_guest_name
 from p2p.auth import node_key
 from p2p.auth.access_tokens import VIEW_TOKEN_PREFIX
 from p2p.auth.expiry_warnings import format_utc_time
@@ -90,16 +89,15 @@ def create_join_token(
     contacts = tuple(contacts)
     origin: GuestOrigin = NodeTrustOrigin.RENTED if rented else NodeTrustOrigin.INVITED
     private_key = secrets.token_bytes(node_key.KEY_BYTES)
-    name = new_guest_name(state, origin)
+    name = f"guest.{secrets.token_hex(4)}"
     content = JoinTokenContent(
         cluster_id=state.cluster_id or "",
         node=name,
         key=node_key.encode_base64url(private_key),
         contacts=contacts,
         pins=collect_contact_keys(state, contacts) if tls else None,
-        # The expiry is omitted for releases of state schema 1, which refuse the field, and for rented machines, whose
-        # clocks may be wrong right after booting.
-        expires_at=None if rented or state.schema_version == 1 else int(until),
+        # A rented machine gets no expiry, because its clock may be wrong right after booting.
+        expires_at=None if rented else int(until),
     )
 
     record = Invite(node=name, origin=origin, public_key=node_key.NodeKey(private_key).text, expires_at=int(until))

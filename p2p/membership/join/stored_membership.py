@@ -14,11 +14,10 @@ from managers.machine.node_folder import NodeFolder
 from managers.machine.node_store import Json
 from managers.machine.state_manager import StateManager
 from managers.state.cluster_state import ClusterState, CommandResult
-from managers.state.commands import FinalizeUpgrade, InitClusterId
+from managers.state.commands import InitClusterId
 from managers.state.ports import Consensus
 from managers.state.proposer import Proposer
 from managers.state.records.base import Address, Count
-from managers.state.schema import SCHEMA_NEWEST
 from p2p.membership.join.bootstrap import CONTACTS_MAX, AdoptedClusterId, NodeContact
 from ringrift_core.errors import RingriftError, StorageError
 
@@ -52,9 +51,8 @@ async def load_or_create_cluster_id(
     founder: Proposer,
     folder: NodeFolder,
     new_id: str,
-    schema: int = SCHEMA_NEWEST,
 ) -> str:
-    """Return the cluster id of the node in a folder. If it has none, found the cluster `new_id` at `schema`.
+    """Return the cluster id of the node in a folder. If it has none, found the cluster `new_id`.
 
     Raises StorageError, before anything is written, if the log and the stored id belong to different clusters.
     """
@@ -68,8 +66,6 @@ async def load_or_create_cluster_id(
             "to continue with the log"
         )
 
-    if consensus.state.seq == 0 and schema > 1:  # a new cluster has no earlier release to go back to
-        await founder.propose(FinalizeUpgrade(schema_version=schema))
     if not cluster_id:
         result = await founder.propose(InitClusterId(cluster_id=new_id))
         if not result.accepted:

@@ -1,8 +1,7 @@
 """Proves which node has published an event, whichever node forwards it.
 
 A node signs the events that its programs publish. The signature is the last part of the event's id on its way between
-nodes, because nodes of earlier versions pass ids on as they are: `NODE/SESSION/NUMBER/SIGNATURE`. Within a node, the id
-has no signature part.
+nodes: `NODE/SESSION/NUMBER/SIGNATURE`. Within a node, the id has no signature part.
 """
 
 import json

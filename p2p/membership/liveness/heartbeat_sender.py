@@ -5,29 +5,25 @@
 
 They do so four times per lease, at once when the leader changes, and only twice per lease while they are idle, that is,
 while no node has a job and gossip shows all nodes who is online.
-
-Older nodes refuse messages with job gauges. So a node requests gauges through a query parameter, which older leaders
-ignore, and sends its own only once the leader has confirmed that it reads them. EXTENDED_FIELDS are negotiated in the
-same way.
 """
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import Protocol
 
-from pydantic import Field, ValidationError
+from pydantic import ValidationError
 
-from managers.cluster.heartbeat_table import EXTENDED_FIELDS, OPTIONAL_FIELDS, SECONDS_MAX, NodeReport
+from managers.cluster.heartbeat_table import OPTIONAL_FIELDS, SECONDS_MAX, NodeReport
 from managers.cluster.leader_summary import LeaderSummary
 from managers.log.base import Listener, SnapshotListener
 from managers.runtime.every import every
 from managers.runtime.service import Beat
 from managers.state.cluster_state import ClusterState, CommandResult
-from managers.state.field_bounds import OUT_OF_BOUNDS, describe_out_of_bounds
+from managers.state.field_bounds import describe_out_of_bounds
 from managers.state.records.base import Count, StateRecord
-from managers.state.records.members import LEADER, RoleLease
+from managers.state.records.members import LEADER
 from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
 from p2p.transport.client.signed_calls import CallError, CallRefusedError
 
@@ -37,10 +33,7 @@ RESPONSE_BYTES_MAX = 1 << 19  # enough for the summary of the largest cluster
 CALL_MAX_S = 60.0  # time limit for one request, however long the lease is
 INTERVAL_MIN_S = 0.2  # the least time between two heartbeats, however often the leader changes
 BAD_BODY = 400  # status with which a leader refuses a report that it cannot read
-GAUGES = "gauges"  # the query parameter that requests the gauges of jobs
-EXTENDED_QUERY = "extended"
-PATH = f"/cluster/heartbeat?{GAUGES}=1&{EXTENDED_QUERY}=1"
-NO_GAUGES: Mapping[str, Any] = {"jobs": {"__all__": {"word": {"gauge"}}}}  # excludes the gauges from a report
+PATH = "/cluster/heartbeat"
 UNHEARD = "this node's heartbeats are not reaching the leader"
 
 logger = logging.getLogger(__name__)
@@ -53,8 +46,6 @@ class HeartbeatResponse(StateRecord):
     wall: float  # unix seconds, by the leader's machine
     known: bool  # whether the node is a member in that session
     word: LeaderSummary = LeaderSummary()
-    reads_gauges: bool = Field(default=False, exclude_if=lambda reads: not reads)  # set only if requested
-    reads_extended: bool = Field(default=False, exclude_if=lambda reads: not reads)  # set only if requested
 
 
 class ObservableState(Protocol):
@@ -122,11 +113,6 @@ class HeartbeatSender:
         self._wake = asyncio.Event()
         self._response: HeartbeatResponse | None = None
 
-        # What leaders can read. Each value is the node and session of a leader.
-        self._minimal_leader = ("", 0)  # it has refused a full report
-        self._reads_gauges = ("", 0)  # it reads the gauges of jobs
-        self._reads_extended = ("", 0)  # it reads the EXTENDED_FIELDS
-
         self.trouble = ""  # why the latest heartbeat did not reach the leader
         self.refusals: frozenset[str] = frozenset()  # the error codes with which the latest heartbeat was refused
         consensus.on_applied(self._on_applied)
@@ -172,7 +158,7 @@ class HeartbeatSender:
             return
 
         try:
-            response = await self._send_compatible_report(leadership)
+            response = await self._send_report(leadership.node)
         except (CallError, ValidationError) as error:
             if isinstance(error, CallRefusedError):  # a refusal still shows that the leader is online
                 self._on_response(leadership.node, None, self._clocks.monotonic())
@@ -183,29 +169,18 @@ class HeartbeatSender:
         self._record_response(response)
         self._on_response(leadership.node, response.word, self._clocks.monotonic())
 
-    async def _send_compatible_report(self, leader: RoleLease) -> HeartbeatResponse:
-        """Send the full report. If the leader refuses it, as an older one does, omit the optional fields."""
-        session = (leader.node, leader.session)
-        if self._minimal_leader != session:
-            try:
-                return await self._post_report(session)
-            except CallRefusedError as error:
-                if error.status != BAD_BODY:
-                    raise
-                # An implausible value may be a brief driver glitch, so the full report is tried again next time.
-                if error.code != OUT_OF_BOUNDS:
-                    self._minimal_leader = session
-        return await self._post_report(session, OPTIONAL_FIELDS)
+    async def _send_report(self, leader: str) -> HeartbeatResponse:
+        """Send the full report. If a value is implausible, as after a driver's glitch, omit the optional fields."""
+        try:
+            return await self._post_report(leader)
+        except CallRefusedError as error:
+            if error.status != BAD_BODY:
+                raise
+        return await self._post_report(leader, OPTIONAL_FIELDS)
 
-    async def _post_report(self, session: tuple[str, int], omitted_fields: Collection[str] = ()) -> HeartbeatResponse:
-        leader, _ = session
+    async def _post_report(self, leader: str, omitted_fields: Collection[str] = ()) -> HeartbeatResponse:
         report = self._report(self._measured)
-        if self._reads_extended != session or omitted_fields:
-            omitted_fields = (*omitted_fields, *EXTENDED_FIELDS)
-        excluded: dict[str, Any] = dict.fromkeys(omitted_fields, True)
-        if self._reads_gauges != session:
-            excluded.update(NO_GAUGES)
-        body = report.model_dump_json(exclude=excluded, exclude_defaults=True).encode()
+        body = report.model_dump_json(exclude=set(omitted_fields), exclude_defaults=True).encode()
 
         wall = self._clocks.wall()
         sent_at = self._clocks.monotonic()
@@ -214,10 +189,6 @@ class HeartbeatSender:
         response = HeartbeatResponse.model_validate_json(content)
         if excess := describe_out_of_bounds(response):
             raise CallError(leader, excess)
-        if response.reads_gauges:
-            self._reads_gauges = session
-        if response.reads_extended:
-            self._reads_extended = session
 
         # Assume that the leader read its clock halfway through the round trip. The result is clamped, because a clock
         # without a battery can be further off than a report can express.

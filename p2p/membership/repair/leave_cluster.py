@@ -14,11 +14,11 @@ from managers.machine.node_folder import NodeFolder
 from p2p.membership.join.bootstrap import AdoptedClusterId
 from p2p.membership.join.stored_membership import ADOPTED_FACT, CLUSTER_ID_FACT, CONTACTS_FACT, parse_adopted_id
 from p2p.membership.repair import stopped_node
-from p2p.membership.repair.stopped_node import GUEST_FACT, NAME_FACT, NON_VOTER_FACT, REMOVED_FACT, SCHEMA_FACT
+from p2p.membership.repair.stopped_node import GUEST_FACT, NAME_FACT, NON_VOTER_FACT, REMOVED_FACT
 from p2p.transport.socket_path import read_socket_record
 from ringrift_core.errors import RingriftError
 
-CLUSTER_FACTS = (CLUSTER_ID_FACT, NON_VOTER_FACT, ADOPTED_FACT, CONTACTS_FACT, REMOVED_FACT, GUEST_FACT, SCHEMA_FACT)
+CLUSTER_FACTS = (CLUSTER_ID_FACT, NON_VOTER_FACT, ADOPTED_FACT, CONTACTS_FACT, REMOVED_FACT, GUEST_FACT)
 
 
 @dataclass(frozen=True, slots=True)

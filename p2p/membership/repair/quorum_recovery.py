@@ -176,24 +176,24 @@ def replay_log(store: RaftStore) -> tuple[ClusterState, int, int]:
     return state, version, uncertain
 
 
-def recover_as_new_cluster(found: RecoveryPlan, at: datetime) -> RecoveryResult:
+def recover_as_new_cluster(plan: RecoveryPlan, at: datetime) -> RecoveryResult:
     """Turn the folder into that of a new cluster with this node alone.
 
     Raises StorageError if the disk fails.
     """
-    folder = found.folder
-    recovered_group = found.folder.log / RECOVERED
-    if found.interrupted:
-        cluster_id = str(found.state.cluster_id)
+    folder = plan.folder
+    recovered_group = plan.folder.log / RECOVERED
+    if plan.interrupted:
+        cluster_id = str(plan.state.cluster_id)
         archived = max(folder.log.glob(f"{folder.group.name}.{LOST}-*"), default=folder.log)
     else:
         cluster_id = secrets.token_hex(ID_BYTES)
         shutil.rmtree(recovered_group, ignore_errors=True)
-        _write_new_cluster_log(recovered_group, found, cluster_id)
-        write_lineage(folder, cluster_id, [found.state.cluster_id])
+        _write_new_cluster_log(recovered_group, plan, cluster_id)
+        write_lineage(folder, cluster_id, [plan.state.cluster_id])
         old_folders = [path for path in (folder.group, folder.state_copy.parent) if path.exists()]
         archives = [rename_folder_aside(path, LOST, at) for path in old_folders]
-        archived = archives[-1] if found.copied else archives[0]
+        archived = archives[-1] if plan.copied else archives[0]
 
     facts = {CLUSTER_ID_FACT: cluster_id, stopped_node.NON_VOTER_FACT: None, ADOPTED_FACT: None, CONTACTS_FACT: None}
     write_node_facts(folder, facts)

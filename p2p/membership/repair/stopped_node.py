@@ -8,6 +8,7 @@ from datetime import datetime
 from pathlib import Path
 
 from managers.log.disk import DiskFolder
+from managers.machine.format_versions import check_and_record_versions
 from managers.machine.node_folder import NodeFolder
 from managers.machine.node_store import Json
 from managers.machine.state_manager import StateManager
@@ -18,8 +19,6 @@ from ringrift_core.storage import fsync_folder
 NAME_FACT = "node_id"  # the name of the node
 NON_VOTER_FACT = "follows"  # set if the node has followed voters; it then has no log, and must not start one
 GUEST_FACT = "guest"  # set if the node was invited; its key is known, so it does not ask to be admitted
-# The cluster's state schema; snapshots with an older schema, from voters that missed the upgrade, are refused.
-SCHEMA_FACT = "schema_version"
 REMOVED_FACT = "removed"  # set if a person has removed the node, which then must not rejoin automatically
 
 
@@ -38,6 +37,7 @@ def lock_stopped_node(root: Path) -> Iterator[NodeFolder]:
                 files = DiskFolder(path)
                 files.lock()
                 stack.callback(files.unlock)
+        check_and_record_versions(folder)
         yield folder
 
 

@@ -17,6 +17,11 @@ def read_stopped_node_state(paths: NodeFolder) -> tuple[ClusterState, int, tuple
     unreadable.
     """
     machine = StateMachine()
+    state, version, damaged = _replay_stored_log(paths, machine)
+    return machine.migrate(state), version, damaged
+
+
+def _replay_stored_log(paths: NodeFolder, machine: StateMachine) -> tuple[ClusterState, int, tuple[str, ...]]:
     store = RaftStore(DiskFolder(paths.group))
     if paths.group.exists():
         store.load_read_only()

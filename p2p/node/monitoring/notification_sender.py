@@ -7,7 +7,6 @@ while a notification is due. The two sides of a partition each send their own vi
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Iterator
-from http import HTTPStatus
 
 from pydantic import ValidationError
 
@@ -32,7 +31,7 @@ from managers.state.records.members import LEADER
 from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
 from p2p.notify.notifier import Notifier, StandaloneSenderPolicy
 from p2p.notify.schemas import LOGS_BYTES_MAX, SentNotificationLogs
-from p2p.transport.client.signed_calls import CallError, CallRefusedError
+from p2p.transport.client.signed_calls import CallError
 
 ROUTE = "/cluster/notifications"
 SENDERS_MAX = 7  # five voters, and two nodes that can report the loss of them all
@@ -59,7 +58,7 @@ class ClusterNotificationSender(StandaloneSenderPolicy):
         self._board = board
         self._rental_notifications = rental_notifications
         self._outages = outages
-        self._announced_until = node.clock()
+        self._started_at = node.clock()
         self._verdicts: dict[str, Notification] = {}  # by topic, so that each verdict is computed once
 
     def cluster_id(self) -> str:
@@ -79,19 +78,16 @@ class ClusterNotificationSender(StandaloneSenderPolicy):
         return RESTART_S if self._outages.is_any_node_restarting else NOTIFY_AFTER_S
 
     def announcements(self) -> Iterator[Notification]:
-        """Yield a message for each verdict of an experiment, promotion and rating since this node started.
-
-        Those that a leader of an older release has already announced are skipped.
-        """
+        """Yield a message for each verdict of an experiment, promotion and rating since this node started."""
         yield from self._announce_verdicts()
         for game in self._board.status.games:
             champion = game.champion
             if champion is None or champion.kind == "bundled":
                 continue
-            if champion.kind != "rollback" and champion.since > self._announced_until:
+            if champion.kind != "rollback" and champion.since > self._started_at:
                 entries = {f"champion {game.game}": NotificationLogEntry(at=champion.since)}
                 yield Notification("champion", describe_new_champion(game.game, champion), entries)
-            if champion.rated_at is not None and champion.rated_at > self._announced_until:
+            if champion.rated_at is not None and champion.rated_at > self._started_at:
                 entries = {f"rating {game.game}": NotificationLogEntry(at=champion.rated_at)}
                 yield Notification("champion", f"{game.game}: champion {describe_strength(champion)}.", entries)
         yield from self._rental_notifications()
@@ -108,10 +104,10 @@ class ClusterNotificationSender(StandaloneSenderPolicy):
 
     def _announce_verdicts(self) -> Collection[Notification]:
         state = self._node.state
-        self._announced_until = min(self._announced_until, self._node.clock())  # the clock may have been corrected
+        self._started_at = min(self._started_at, self._node.clock())  # the clock may have been corrected
         for experiment in state.experiments.values():
             ended_at = experiment.ended_at or 0.0
-            if experiment.status not in WITH_VERDICT or ended_at <= self._announced_until:
+            if experiment.status not in WITH_VERDICT or ended_at <= self._started_at:
                 continue
             # The log has a limited number of topics, so later experiments reuse them.
             topic = f"experiment {experiment.id % EXPERIMENTS_MAX}"
@@ -133,11 +129,7 @@ class ClusterNotificationSender(StandaloneSenderPolicy):
             response = SentNotificationLogs.model_validate_json(content)
         except (CallError, ValidationError) as error:
             logger.debug("cannot exchange notification logs: %s", error)
-            # Release 0.3.0 lacks the route, and sends by the same ranking without exchanging logs
-            is_old_release = isinstance(error, CallRefusedError) and error.status == HTTPStatus.NOT_FOUND
-            if is_old_release and peer == rank_senders(self._node.state)[0]:
-                self._announced_until = self._node.clock()
-            return own_logs.logs.keys() if is_old_release else ()
+            return ()
         notifier.merge_sent_logs(response)
         return response.logs.keys()
 

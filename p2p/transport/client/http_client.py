@@ -20,9 +20,9 @@ from aiohttp.client_proto import ResponseHandler
 from aiohttp.client_reqrep import ConnectionKey
 from yarl import URL
 
-from managers.state.schema_header import SCHEMA_NEWEST
+from managers.state.cluster_state import SCHEMA
 from p2p.auth.lanes import Lane
-from p2p.auth.schema_fence import SCHEMA_HEADER
+from p2p.auth.release_check import NODE_USER_AGENT
 from p2p.transport.dns_resolver import RESOLVER
 from p2p.transport.path_mtu import create_mss_limited_socket
 from p2p.transport.tls.contexts import RelayedCertVerifier
@@ -38,7 +38,8 @@ RELAYED_PORT = 0  # placeholder in the address of a node that is reached through
 LINE_BYTES_MAX = 8190  # longest header line of a response
 CLOSE_S = 1.0  # how long a WebSocket waits for the other end's close frame
 NOT_OPEN = "requests must be sent inside an HttpClient context"
-HEADERS = {"Accept-Encoding": "identity", "User-Agent": "ringrift-node", SCHEMA_HEADER: str(SCHEMA_NEWEST)}
+# Without the schema, a node that is older than this one would advise its owner to upgrade this one.
+HEADERS = {"Accept-Encoding": "identity", "User-Agent": NODE_USER_AGENT, "X-RingRift-Schema": str(SCHEMA)}
 
 
 class BodyTooLargeError(aiohttp.ClientPayloadError):
@@ -90,7 +91,9 @@ class _RelayingConnector(aiohttp.TCPConnector):
             req.server_hostname = SERVER_NAME
             try:
                 return await self._open_connection(req, traces, timeout)
-            except PinMismatchError:  # earlier versions have only a configured certificate, which is verified as usual
+            except (
+                PinMismatchError
+            ):  # a web server in front of the node has its own certificate, which is verified as usual
                 req._ssl = True  # noqa: SLF001 - aiohttp has no setter
                 req.server_hostname = None
         return await self._open_connection(req, traces, timeout)

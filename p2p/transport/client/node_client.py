@@ -25,8 +25,8 @@ TIMEOUT_S = 15.0  # time limit for a whole response
 SILENCE_S = 45.0  # longest pause in a download or an event stream; the time of three stream heartbeats
 LINE_BYTES_MAX = 1 << 20  # longest line in a stream of events
 MESSAGE_CHARS_MAX = 1000  # longer error messages are truncated
-UNKNOWN_FIELD = "Extra inputs are not permitted"  # pydantic's message, which nodes of every version pass on
-OLDER_NODE = "if the node runs an older version of RingRift, update it"
+UNKNOWN_FIELD = "Extra inputs are not permitted"  # pydantic's message, which nodes pass on
+CHECK_RELEASE = "check that the node runs the same release as this program"
 TOKEN = "RINGRIFT_ADMIN_TOKEN"  # noqa: S105 - the name of the variable
 
 
@@ -116,7 +116,7 @@ class NodeClient(ABC):
         message = one_line(error.text, MESSAGE_CHARS_MAX)
         if status == HTTPStatus.BAD_REQUEST:
             if UNKNOWN_FIELD in message:
-                message += f"; {OLDER_NODE}"
+                message += f"; {CHECK_RELEASE}"
             return InvalidRequestError(message, code=error.code)
 
         if message == NO_PATH:
@@ -137,7 +137,7 @@ class NodeClient(ABC):
 
 
 def parse_response[ResponseT: BaseModel](schema: type[ResponseT], content: bytes) -> ResponseT:
-    """Parse a response, ignoring fields that only newer nodes send. Raises RingriftError if it does not fit."""
+    """Parse a response, ignoring unknown fields. Raises RingriftError if it does not fit."""
     try:
         return schema.model_validate_json(content, extra="ignore")
     except ValidationError as error:

@@ -11,7 +11,6 @@ from aiohttp import web
 from pydantic import BaseModel, ValidationError
 
 from managers.state.ports import BusyError
-from managers.state.schema import NotFinalizedError
 from p2p.transport.client.errors import Details
 from p2p.transport.client.errors import RequestError as RequestError  # noqa: PLC0414 - for handlers
 from ringrift_core.config.input_coercion import coerce_fields
@@ -51,8 +50,6 @@ async def error_middleware(request: web.Request, handler: Handler) -> web.Stream
         return error_response(error.status, str(error), error.details, error.code)
     except BusyError as error:
         return error_response(503, str(error), code="busy")
-    except NotFinalizedError as error:
-        return error_response(409, str(error), code="not_finalized")
     except RulesError as error:
         return error_response(400, str(error))
     except (StorageError, TimeoutError) as error:

@@ -65,7 +65,6 @@ class GauntletSettings:
     candidate_number: int = 1  # counts the candidates since the champion was promoted; later ones get a smaller alpha
     thresholds: GateThresholds = DEFAULT_THRESHOLDS
     book: int = NEWEST_BOOK  # version of the opening book
-    ablations: bool = True  # if False, a first gauntlet skips the ablations, as 0.4.0 does
 
     def __post_init__(self) -> None:
         """Raise InvalidArgumentError if a number is out of range or `games` exceeds `games_max`."""
@@ -211,7 +210,7 @@ class GameGauntlet:
         """
         roles = {opponent.role for opponent in opponents} - {OpponentRole.ANCHOR}
         is_first_gauntlet = roles == {OpponentRole.RANDOM, OpponentRole.HEURISTIC}
-        if is_first_gauntlet and candidate.identity.sims and self._settings.ablations:
+        if is_first_gauntlet and candidate.identity.sims:
             opponents = [*opponents, *ablation_opponents(self._key, candidate.identity)]
         return sort_opponents(opponents)
 

@@ -12,7 +12,7 @@ Name = Annotated[str, Field(min_length=1, max_length=200)]
 
 
 class BaseGroupMessage(BaseModel):
-    """Base of the messages. Fields that a later version adds are ignored."""
+    """Base of the messages. Unknown fields are ignored."""
 
     model_config = ConfigDict(frozen=True, extra="ignore")
 

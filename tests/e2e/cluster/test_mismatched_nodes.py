@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from managers.cluster.hardware_reports import PROTOCOL_OLDEST
 from managers.machine.node_folder import NodeFolder
 from managers.report.status_records import NodeStatus
 from p2p.client.node_http import NodeHttp
@@ -90,11 +89,6 @@ def test_a_champion_is_kept_by_a_cluster_that_grows_and_nodes_that_do_not_fit_ge
     monkeypatch.setenv("ODD_RULES", "f" * 64)
     cluster.start("d", "abc", COMPUTES, module=("-m", ODD))
     monkeypatch.delenv("ODD_RULES")
-    monkeypatch.setenv("ODD_PROTOCOL", str(PROTOCOL_OLDEST - 1))
-    cluster.start("e", "abc", COMPUTES, module=("-m", ODD))
-    monkeypatch.delenv("ODD_PROTOCOL")
-    assert cluster.wait_for_exit("e") != 0
-    assert "but this cluster needs at least" in (cluster.folder / "e.log").read_text()
 
     leader = str(grown[0]["leader_id"])
     cluster.until(lambda _found: "plays by other rules" in str(peer(cluster.request(leader), "d").get("unfit")))

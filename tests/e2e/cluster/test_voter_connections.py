@@ -281,21 +281,3 @@ def test_what_is_no_voter_gets_no_answer(content: bytes):
             writer.close()
 
     asyncio.run(run())
-
-
-@pytest.mark.parametrize(("channel", "schema"), [(2, 1), (3, 2)], ids=["0.3.0", "0.4.0"])
-def test_a_voter_that_is_too_old_for_the_log_is_disconnected_at_once(monkeypatch, channel, schema):
-    monkeypatch.setattr(secure_channel, "VERSIONS", (1, channel))
-
-    async def run() -> None:
-        async with ends(A, B) as (a, b):
-            a.links.set_peers([b.peer()])
-            b.links.set_peers([a.peer()])
-            await until(lambda: a.links.connected_peers)
-            a.links.enforce_min_schema(schema)
-            assert a.links.send(B, b"old schema")
-            a.links.enforce_min_schema(schema + 1)
-            assert not a.links.send(B, b"new schema")
-            assert not (await dial(b.links, a)).handshake_done.done()
-
-    asyncio.run(run())

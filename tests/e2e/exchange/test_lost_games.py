@@ -84,16 +84,6 @@ def test_lost_games_are_played_again(tmp_path, loss, left, has_net):
     run(tmp_path, test, ("n1", "n2"))
 
 
-def test_selfplay_resumes_after_a_failed_first_run_before_finalization():
-    cluster = StateBuilder(schema=1)
-    cluster.join()
-    cluster.count_games(8, rows=4000)
-    (job,) = queue_training(cluster)
-    assert list(SelfplayScheduler(SETTINGS).pause_conditions(cluster.state, cluster.now))
-    cluster.fail_job(job.id)
-    assert not list(SelfplayScheduler(SETTINGS).pause_conditions(cluster.state, cluster.now))
-
-
 def test_unreadable_games_are_not_written_off(tmp_path):
     async def test(world: ExchangeCluster) -> None:
         await play(world, "n1", range(4))

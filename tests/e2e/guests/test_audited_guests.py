@@ -216,42 +216,6 @@ def test_shards_from_unknown_parts_or_without_a_job_are_never_used(tmp_path, fau
     run(tmp_path, test, (OWNER, A, B, INVITED))
 
 
-def test_beside_a_node_of_an_earlier_release_the_owner_verifies_and_counts_each_game_once(tmp_path):
-    async def test(world: ExchangeCluster) -> None:
-        begin(world)
-        play(world, A)
-        await count(world)
-        async with world.mesh.serving(B, world[B].exchange.handlers):
-            for name in (OWNER, A):
-                await world[name].exchange.policy.decide_or_poll_policy()
-                assert not world[name].exchange.policy.is_audited_guest(A)
-            assert [it.node for it in world[OWNER].exchange.conditions] == [B]
-            stem = play(world, B)
-            await world.look(OWNER)
-            assert world[OWNER].shards() == {stem}
-        world.silent.add(B)
-        await world[OWNER].exchange.policy.decide_or_poll_policy()
-        assert world[OWNER].exchange.policy.is_audited_guest(A)
-
-    run(tmp_path, test, (OWNER, A, B))
-
-
-def test_a_leader_of_an_earlier_release_is_asked_for_its_policy_once(tmp_path):
-    async def test(world: ExchangeCluster) -> None:
-        begin(world)
-        policy, address = world[A].exchange.policy, world.mesh.addresses[OWNER]
-        async with world.mesh.serving(OWNER, world[OWNER].exchange.handlers):
-            await policy.poll_leader()
-        world.mesh.addresses[OWNER] = address
-        await policy.poll_leader()
-        assert not policy.is_audited_guest(A)
-        world.mesh.cluster.do(TakeRole(role=LEADER, node=OWNER, session=1, lease_s=60, term=2))
-        await policy.poll_leader()
-        assert policy.is_audited_guest(A)
-
-    run(tmp_path, test, (OWNER, A))
-
-
 def test_a_guest_cannot_order_audits(tmp_path):
     async def test(world: ExchangeCluster) -> None:
         body = AuditRequest(guest=A, after=0).model_dump_json().encode()

@@ -1,6 +1,6 @@
 """A node that is not as it should be: `python -m tests.e2e.programs.faulty_node` with its options.
 
-ODD_RULES and ODD_PROTOCOL: it plays by other rules, speaks another protocol.
+ODD_RULES: it plays by other rules.
 The rest is the shipped node.
 """
 
@@ -13,7 +13,6 @@ from p2p.cli.node import main
 if __name__ == "__main__":
     changes = {
         "rules": os.environ.get("ODD_RULES"),
-        "protocol": int(os.environ.get("ODD_PROTOCOL", hardware_reports.PROTOCOL)),
     }
     odd = hardware_reports.OWN_VERSIONS.model_copy(
         update={name: value for name, value in changes.items() if value is not None}

@@ -20,7 +20,6 @@ import pytest
 from pydantic import BaseModel
 
 from benchmarks.serve_process import ServeProcess
-from p2p.api.schemas.published_names import published_schema_name
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.play.schemas import BoardShape, LegalPly
 from ringrift_core.players.difficulty_levels import LevelName
@@ -116,9 +115,7 @@ def test_the_typescript_types_have_the_fields_of_the_server():
         declared[name] = declared.get(base, set()) | set(re.findall(r"(?m)^  (\w+)\??:", body))
     ours = (it for it in vars(schemas).values() if getattr(it, "__module__", "") == schemas.__name__)
     for model in (*(it for it in ours if issubclass(it, BaseModel)), BoardShape, LegalPly):
-        assert declared[published_schema_name(model.__name__)] == {
-            it.alias or name for name, it in model.model_fields.items()
-        }
+        assert declared[model.__name__] == {it.alias or name for name, it in model.model_fields.items()}
     assert f"Level = {' | '.join(map(repr, get_args(LevelName)))};" in text
 
 

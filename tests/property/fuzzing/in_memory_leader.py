@@ -35,7 +35,6 @@ from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import CommandEnvelope, CommandPayload, InitClusterId, Join, TakeRole, encode
 from managers.state.records.members import LEADER
-from managers.state.schema import SCHEMA_NEWEST
 from managers.state.state_machine import StateMachine
 from p2p.api.auth_middleware import SENDER
 from p2p.api.peer.consensus import watch_and_propose_handlers
@@ -199,11 +198,7 @@ class InMemoryLeader:
     def do(self, body: CommandPayload) -> CommandResult:
         """A command of the leader itself."""
         self._sequence += 1
-        return self.log.apply(
-            encode(
-                CommandEnvelope(version=SCHEMA_NEWEST, client="v/1/X", sequence=self._sequence, at=self.at, body=body)
-            )
-        )
+        return self.log.apply(encode(CommandEnvelope(client="v/1/X", sequence=self._sequence, at=self.at, body=body)))
 
     async def _admit(self, body: CommandPayload) -> CommandResult:
         return self.do(body)

@@ -28,7 +28,6 @@ from managers.state.records.jobs import Job, SoloTrainingTime
 from managers.state.records.learners import SelfplayCount
 from managers.state.records.members import RENTER, NodeTrustOrigin
 from managers.state.records.tasks import GauntletPartOutcome, JobOutcome, TrainingOutcome
-from managers.state.schema import SCHEMA_NEWEST
 from p2p.membership.liveness.event_broadcast import BroadcastEvent
 from tests.property.fuzzing.in_memory_leader import GAME, SESSION, STEP_S, InMemoryLeader
 from tests.support.builders.cluster_state import canary_outcome, digest, gauntlet_outcome, rating, selfplay_outcome
@@ -172,7 +171,7 @@ class LyingMember:
 
     def _command(self, body: asked.CommandPayload) -> asked.CommandEnvelope:
         client = f"{self.name}/1/{self._turns}"  # a new one each time: the last may have used up its numbers
-        return asked.CommandEnvelope(version=SCHEMA_NEWEST, client=client, sequence=1, at=self._leader.at, body=body)
+        return asked.CommandEnvelope(client=client, sequence=1, at=self._leader.at, body=body)
 
     def _join(self, session: int) -> asked.Join:
         return asked.Join(

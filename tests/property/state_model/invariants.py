@@ -7,7 +7,6 @@ from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState, CommandResult, TransitionKind
 from managers.state.records.jobs import ASSIGNED, Job, JobStatus
 from managers.state.records.learners import Learner, NetStatus
-from managers.state.schema1 import canaries
 from managers.state.state_machine import StateMachine
 
 ENDED = {JobStatus.SUCCEEDED, JobStatus.FAILED, JobStatus.CANCELLED, JobStatus.LOST}
@@ -40,8 +39,8 @@ def check_step(
 
 
 def is_news(state: ClusterState, command: asked.CommandEnvelope | None) -> bool:
-    """Whether a command of a known version has not been answered yet, nor a later one of its client."""
-    if command is None or not (1 <= command.version <= state.schema_version or command.body.kind == "finalize"):
+    """Whether a command has not been answered yet, nor a later one of its client."""
+    if command is None:
         return False
     known = state.answered.get(command.client)
     return known is None or command.sequence > known.sequence
@@ -156,10 +155,7 @@ def check_round_trip(state: ClusterState) -> None:
     machine = StateMachine()
     dump = machine.dump(state)
     loaded = machine.load(dump)
-    if state.schema_version == 1:  # it does not keep the players of all canary games
-        assert canaries.downgrade_state(loaded) == canaries.downgrade_state(state)
-    else:
-        assert loaded == state
+    assert loaded == state
     assert machine.dump(loaded) == dump
 
 

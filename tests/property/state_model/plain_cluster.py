@@ -36,7 +36,6 @@ class PlainCluster(PlainExperiments):
         self.seq = 0
         self.now = 0.0
         self.cluster_id = ""
-        self.schema = 1
         self.active: dict[str, Plain] = {}
         self.finished: dict[str, Plain] = {}
         self.learners: dict[str, Plain] = {game: blank(game) for game in GAMES}
@@ -53,7 +52,7 @@ class PlainCluster(PlainExperiments):
         self.responses: dict[str, tuple[int, tuple[bool, int, str | None]]] = {}
 
     def ask(self, command: asked.CommandEnvelope | None) -> tuple[bool, int, str | None]:
-        if command is None or not (1 <= command.version <= self.schema or command.body.kind == "finalize"):
+        if command is None:
             return False, self.seq, None
         last, answer = self.responses.get(command.client, (0, (False, 0, None)))
         if command.sequence == last:
@@ -151,7 +150,7 @@ class PlainCluster(PlainExperiments):
         job = self.held(body.job, body.fence)
         require(job["status"] == "leased")
         job.update(status="running", started_at=self.now)
-        if self.schema >= 3 and job["task"]["kind"] in {"gauntlet", "rating"}:
+        if job["task"]["kind"] in {"gauntlet", "rating"}:
             job["journal_node"] = job["node"]
 
     def end(self, job: Plain, status: str) -> None:
@@ -241,7 +240,7 @@ class PlainCluster(PlainExperiments):
             learner.update(ratings=ratings, rated_at=self.now)
 
     def search_field(self) -> Plain:
-        return {"search": 2} if self.schema > 1 else {}
+        return {"search": 2}
 
     def trained(self, learner: Plain, job: Plain, made: TrainingOutcome, body: asked.Complete) -> str | None:
         task = job["task"]
@@ -276,16 +275,6 @@ class PlainCluster(PlainExperiments):
         require(self.cluster_id == "")
         self.cluster_id = body.cluster_id
 
-    def finalize(self, body: asked.FinalizeUpgrade) -> None:
-        """Schema 1 knows the player of canary games only from a job that ended at their time."""
-        require(body.schema_version > self.schema)
-        self.schema = body.schema_version
-        for game, learner in self.learners.items():
-            canaries = [job for name, job in self.finished.items() if name.startswith(f"canary-{game}") and job["node"]]
-            for games in (*learner["seen"], *learner["job_games"]):
-                del games["node"]
-                games.update(next(({"node": job["node"]} for job in canaries if job["ended_at"] == games["at"]), {}))
-
     def join(self, body: asked.Join) -> None:
         known = self.members.get(body.node) or self.tokens.pop(body.node, None)
         require(known is not None or len(self.members) + len(self.tokens) < LEAST["members"])
@@ -311,9 +300,6 @@ class PlainCluster(PlainExperiments):
         require(name not in names and len(names) < LEAST["members"])
         self.tokens[name] = {**token, "created_at": self.now}
         del self.tokens[name]["kind"]
-
-    def confirm_rentals(self, _body: asked.ConfirmRentals) -> None:
-        """It concerns only guests from schema 1, and this model has none."""
 
     def set_admin_token(self, body: asked.SetAdminToken) -> None:
         self.member(body.node, body.session)

@@ -15,7 +15,6 @@ from managers.deciders.scheduling.free_capacity import ReportedCapacity
 from managers.deciders.scheduling.job_resources import GB, job_memory_bytes, jobs_per_gpu_max, uses_gpu
 from managers.jobs.game_counts import report_interval_s
 from managers.jobs.gpu.allocator import GpuAllocator
-from managers.jobs.outcome_parser import fit_to_schema
 from managers.jobs.progress_summary import JobProgress, ProgressMetrics
 from managers.machine.gpu_probe import Gpu
 from managers.state.cluster_state import CommandResult
@@ -360,7 +359,7 @@ class FakeNode:
             else:
                 self._give_up(attempt, f"its completion was refused: {result.reason}", None)
 
-        outcome = fit_to_schema(attempt.outcome or self._outcome(job), self.sim.state.schema_version)
+        outcome = attempt.outcome or self._outcome(job)
         if job.kind == "training":
             self.sim.nets.store(self, outcome.candidate, outcome.size_bytes, self.sim.t)
         elif job.kind == "gauntlet" and self.is_guest:

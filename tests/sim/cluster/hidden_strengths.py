@@ -11,7 +11,6 @@ import numpy as np
 from managers.state.records.ladder_ratings import RatingOutcome, RatingTask
 from managers.state.records.tasks import (
     AblationResult,
-    AgentRating,
     CanaryBlocks,
     CanaryOutcome,
     CanaryTask,
@@ -119,7 +118,6 @@ class HiddenStrengths:
                 if row.opponent in ABLATIONS
             ),
             champion_share=next((row.share for row in rows if row.opponent is OpponentRole.CHAMPION), None),
-            ratings=self._ratings(task.candidate, *([task.champion] if task.champion else [])),
         )
 
     def rating(self, task: RatingTask) -> RatingOutcome:
@@ -140,7 +138,6 @@ class HiddenStrengths:
                 )
                 for name in names
             ),
-            ratings=self._ratings(task.model, *(name for name in names if name != HEURISTIC)),
         )
 
     def _rows(self, task: GauntletTask) -> tuple[StoredRow, ...]:
@@ -168,9 +165,6 @@ class HiddenStrengths:
             played = min(played + CHUNK_GAMES // players, most)
         agent = _simple(role) if role in BUILT_IN_PLAYERS else net_agent(opponent, task.form.sims)
         return build_matchup_result(rule, agent, test, _counts(wins[:played], players), f"{number:016x}")
-
-    def _ratings(self, *names: str) -> tuple[AgentRating, ...]:
-        return tuple(AgentRating(sha256=name, sims=NET_SIMS, elo=self.elo[name], margin=30.0) for name in names)
 
 
 def _counts(wins: list[int], players: int) -> tuple[int, ...]:

@@ -51,7 +51,6 @@ from managers.state.commands import (
 )
 from managers.state.records.learners import NetStatus
 from managers.state.reducers.apply_command import apply
-from managers.state.schema import SCHEMA_NEWEST
 from managers.state.state_machine import StateMachine
 from p2p.exchange.replication.placement import LiveNodes
 from ringrift_core.config.schema import Settings
@@ -318,7 +317,6 @@ class SimProposer:
             return
         self._sequence += 1
         command = CommandEnvelope(
-            version=SCHEMA_NEWEST,
             client=self._name,
             sequence=self._sequence,
             at=self._sim.now(),

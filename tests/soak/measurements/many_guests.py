@@ -35,7 +35,6 @@ from managers.state.commands import CommandEnvelope, Complete, Join, MarkJobStar
 from managers.state.records.jobs import JobStatus
 from managers.state.records.learners import SelfplayCount
 from managers.state.records.members import NodeTrustOrigin
-from managers.state.schema import SCHEMA_NEWEST
 from managers.state.state_machine import StateMachine
 from p2p.auth.node_key import NodeKey, decode_base64url
 from p2p.auth.request_signatures import ENVELOPE_HEADER, Recipient, SignedRequestParts, sign_request
@@ -128,7 +127,6 @@ class Guest:
     async def propose(self, service: str, body) -> None:
         self.sequence += 1
         command = CommandEnvelope(
-            version=SCHEMA_NEWEST,
             client=f"{self.name}/{self.session}/{service}",
             sequence=self.sequence,
             at=wall_clock(),

@@ -10,7 +10,8 @@ from typing import Any
 
 from managers.deciders.decision import Decision
 from managers.state import commands as asked
-from managers.state.cluster_state import ClusterState, CommandResult, snapshot_format_name
+from managers.state.cluster_state import ClusterState, CommandResult
+from managers.state.migrations.old_ratings import replace_ratings
 from managers.state.records.jobs import Job
 from managers.state.records.ladder_ratings import RatingOutcome
 from managers.state.records.learners import Learner, SelfplayCount
@@ -33,9 +34,7 @@ from managers.state.records.tasks import (
     TrainingTask,
 )
 from managers.state.records.tokens import GUEST_NAME
-from managers.state.schema import SCHEMA_NEWEST
 from managers.state.state_machine import StateMachine
-from managers.state.versioned_codec import encode_command
 from ringrift_core.evaluation.confidence_intervals import clopper_pearson
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult
 from ringrift_core.game.config_key import ConfigKey
@@ -56,7 +55,7 @@ TRAINING_TICKS, GAUNTLET_TICKS = 60, 120  # how long these jobs take unless a te
 
 
 def origin_from_name(node: str) -> NodeTrustOrigin:
-    """The origin with which tests let a node join unless they give another; these names work in every schema."""
+    """The origin with which tests let a node join unless they give another."""
     if not GUEST_NAME.fullmatch(node):
         return NodeTrustOrigin.OWN
     return NodeTrustOrigin.INVITED if node.startswith(INVITED_PREFIX) else NodeTrustOrigin.RENTED
@@ -68,9 +67,9 @@ class StateBuilder:
     `node` does the work unless a call names another node. The clock advances by `tick_s` with each command.
     """
 
-    def __init__(self, node: str = "n1", tick_s: float = 0.0, schema: int = SCHEMA_NEWEST) -> None:
+    def __init__(self, node: str = "n1", tick_s: float = 0.0) -> None:
         self.machine = StateMachine()
-        self.state = ClusterState(form=snapshot_format_name(schema))
+        self.state = ClusterState()
         self.node = node
         self.now = START
         self.tick_s = tick_s
@@ -91,12 +90,21 @@ class StateBuilder:
         self.state, result = self.machine.apply(self.state, asked.encode(command))
         if result.accepted:
             self.results.append(result)
+            self._keep_old_ratings(command.body)
         return result
 
+    def _keep_old_ratings(self, body: asked.CommandPayload) -> None:
+        """Ratings on the old scale come only from migrated states, so put them there as a migration would."""
+        if isinstance(body, asked.Complete) and getattr(body.outcome, "ratings", ()):
+            job = self.state.jobs.finished[body.job]
+            learner = replace_ratings(
+                self.state.learner(job.game), body.outcome.ratings, job.task.search, self.state.now
+            )
+            self.state = self.state.model_copy(update={"learners": {**self.state.learners, job.game: learner}})
+
     def command(self, body: asked.CommandPayload, client: str, sequence: int) -> asked.CommandEnvelope:
-        """A command of now, in the schema of the state."""
-        command = asked.CommandEnvelope(client=client, sequence=sequence, at=self.now, body=body)
-        return asked.decode(encode_command(command, self.state))
+        """A command of now."""
+        return asked.CommandEnvelope(client=client, sequence=sequence, at=self.now, body=body)
 
     def do(self, body: asked.CommandPayload, epoch: int | None = None, after_s: float | None = None) -> CommandResult:
         """A command that must be accepted."""

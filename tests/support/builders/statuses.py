@@ -1,8 +1,10 @@
 """Builds cluster statuses without a cluster."""
 
-from managers.report.diagnostics.status_adapter import restore_conditions
+from managers.report.diagnostics.problems import derive_conditions
 from managers.report.node_status import StatusInputs, build_node_status
 from managers.report.status_records import ChampionStatus, GameStatus, NodeRow, NodeStatus
+from managers.runtime.condition import Condition, ConditionType, dedupe_conditions
+from managers.runtime.unschedulable_reasons import INSUFFICIENT_MEMORY
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from tests.support.builders.cluster_state import GAME, digest, single_node
@@ -48,4 +50,21 @@ def status(*games: GameStatus, **more: object) -> NodeStatus:
         "self": own, "games": games or (game_status(),), "uptime_s": 100 * HOUR_S, "peers": peers,
         "alive_peer_count": sum(it.alive for it in peers),
     }  # fmt: skip
-    return restore_conditions(PLAIN.model_copy(update={**fields, **more}))
+    return with_conditions(PLAIN.model_copy(update={**fields, **more}))
+
+
+def with_conditions(status: NodeStatus) -> NodeStatus:
+    """A status with the conditions that a node would derive from its other fields."""
+    stuck = [
+        Condition(
+            type=ConditionType.WORK_STUCK,
+            reason=INSUFFICIENT_MEMORY if row.lacks_memory else "",
+            message=row.why,
+            game=row.game,
+            subject=row.what,
+        )
+        for row in status.waits
+        if row.is_trouble
+    ]
+    conditions = dedupe_conditions((*status.conditions, *derive_conditions(status, stuck)))
+    return status.model_copy(update={"conditions": tuple(conditions)})

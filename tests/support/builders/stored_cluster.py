@@ -13,7 +13,6 @@ from managers.rental.ledger_updates import accrue_running_costs
 from managers.state.commands import InitClusterId, LabelNet, RemoveMember, SetWithdrawal, TakeRole
 from managers.state.exclusive_role import LEASE_S
 from managers.state.records.members import RENTER
-from managers.state.schema import SCHEMA_NEWEST
 from p2p.backup.restore import restore
 from p2p.backup.writer import write_backup
 from tests.support.builders.cluster_state import GAME, StateBuilder, add_net_command
@@ -27,8 +26,8 @@ BUDGET = 50
 class StoredCluster(StateBuilder):
     """Three own nodes and a backup drive. Node `a` rents, at a dollar per machine and hour."""
 
-    def __init__(self, root, schema=SCHEMA_NEWEST):
-        super().__init__("a", tick_s=1.0, schema=schema)
+    def __init__(self, root):
+        super().__init__("a", tick_s=1.0)
         self.root = root
         self.drive = root / "drive"
         self.folders = {name: NodeFolder(root / name) for name in MEMBERS}

@@ -354,8 +354,8 @@ def build_node(tmp_path, monkeypatch):
     for reader in ("read_match", "read_gauntlet"):
         monkeypatch.setattr(f"p2p.exchange.transfer.download_installer.{reader}", _read_fake_result)
 
-    def build(*members, leader=None, schema=None, **sections):
-        cluster = StateBuilder(members[0]) if schema is None else StateBuilder(members[0], schema=schema)
+    def build(*members, leader=None, **sections):
+        cluster = StateBuilder(members[0])
         for member in members:
             cluster.join(member)
         node = ExchangeNode(tmp_path, loop, members[0], cluster, build_settings(**sections))

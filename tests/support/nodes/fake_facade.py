@@ -71,7 +71,6 @@ class FakeFacade:
         self.job_activity: Mapping[str, JobActivity] = {}
         self.silent_nodes: Mapping[str, str] = {}
         self.unfit_nodes: Mapping[str, str] = {}
-        self.node_schemas = dict
         self.membership = SimpleNamespace(reliability=SimpleNamespace(quarantined={}))
         self.machines: Mapping[str, ReportedCapacity] = {}
         self.seen = EMPTY_SNAPSHOT

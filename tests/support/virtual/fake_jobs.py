@@ -234,7 +234,6 @@ class FakeJob:
             "verdict": result.verdict.value,
             "reason": result.reason,
             "rows": [{**row.model_dump(mode="json"), "sha256": row.agent.sha256} for row in rows],
-            "ratings": [],
         }
 
     async def evidence(self):

@@ -4,13 +4,12 @@ import pytest
 
 from managers.machine.node_folder import NodeFolder
 from managers.promotion.net_resolver import UnknownNetError
-from managers.state.schema import SCHEMA_NEWEST
 from p2p.cli.cluster_lookup import ClusterLookup
 from p2p.cli.target_node import NodeTarget
 from p2p.client.node_http import NodeHttp
-from p2p.transport.client.errors import NodeNotRunningError, NodeRefusal
+from p2p.transport.client.errors import NodeNotRunningError
 from ringrift_core.errors import InvalidArgumentError, StorageError
-from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, B, StateBuilder, add_net_command
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, B
 from tests.support.builders.settings import build_settings
 from tests.unit.cli.harness import URL, model_row, write_file
 
@@ -29,31 +28,6 @@ def test_a_stopped_cluster_trains_the_games_of_its_learners_unless_settings_name
     stopped_cluster.configure({"seed": 2})
     assert lookup().games == (GAME,)
     assert lookup().games_with_champion == (OTHER_GAME,)
-
-
-@pytest.mark.parametrize("is_restored", [False, True])
-def test_a_stopped_cluster_has_the_schema_of_its_state(lookup, stopped_cluster, is_restored):
-    cluster = StateBuilder(schema=2)
-    if is_restored:
-        cluster.do(add_net_command(A))
-    else:
-        cluster.join()
-    stopped_cluster.state = cluster.state
-    assert lookup().schema == 2
-
-
-def test_a_node_reports_a_schema_only_once_it_has_a_cluster(lookup, node):
-    node.train(GAME, schema_version=2)
-    assert lookup().schema == SCHEMA_NEWEST
-    assert lookup(build_settings(node={"initial_schema": 1})).schema == 1
-    node.train(GAME, schema_version=2, cluster_id="abc")
-    assert lookup().schema == 2
-
-
-def test_an_unreadable_schema_is_taken_to_be_the_oldest(lookup, node, capsys):
-    node.responses["GET /status"] = NodeRefusal("overloaded", 503)
-    assert lookup().schema == 1
-    assert "not finalized: overloaded" in capsys.readouterr().err
 
 
 def test_the_local_folder_never_stands_in_for_a_remote_node(node, tmp_path):

@@ -149,10 +149,10 @@ def test_warmup_compiles_everything_unless_only_the_first_kernels_are_wanted(cli
     assert full_warmups
 
 
-def test_selfplay_passes_on_its_opponents_and_warns_of_an_ignored_option(cli, stub):
+def test_selfplay_passes_on_its_opponents(cli, stub):
     runs = stub(f"{COMMANDS}.selfplay.run_selfplay_command", 0)
     cli("selfplay")
-    assert "--find-wins is ignored" in cli("selfplay --find-wins --opponent random=0.5").stderr
+    cli("selfplay --opponent random=0.5")
     assert [run.opponents for run in runs] == [[], ["random=0.5"]]
 
 

@@ -10,7 +10,6 @@ import pytest
 from ringrift_core.jobs import __main__ as job_main
 from ringrift_core.jobs import (
     canary,
-    contest,
     experiment_trial,
     gauntlet,
     gauntlet_part,
@@ -46,7 +45,6 @@ RUNNERS = {
     "run_trial": experiment_trial,
     "run_ddp_helper_rank": training_helper,
     "run_diloco_helper": training_helper,
-    "run_net_size_contest": contest,
     "run_training": training,
     "DdpHelperSupervisor": helper,
     "DdpHostSupervisor": host,
@@ -100,7 +98,6 @@ def start_job(tmp_path, monkeypatch):
         (TRIAL, "run_trial", JobControl),
         (TRAINING, "run_training", JobControl),
         ({**TRAINING, "helps": "rounds"}, "run_diloco_helper", JobControl),
-        ({**TRAINING, "rival": {"size": "micro", "kept": "rival.pth"}}, "run_net_size_contest", JobControl),
         (HOST, "DdpHostSupervisor", JobControl),
         (HELPER, "DdpHelperSupervisor", JobControl),
     ],

@@ -7,7 +7,6 @@ from managers.state.cluster_state import CommandResult, TransitionKind
 from managers.state.records.jobs import SoloTrainingTime
 from managers.state.records.learners import SelfplayCount
 from managers.state.records.tasks import GauntletOptions
-from managers.state.schema import SCHEMA_NEWEST
 from tests.support.builders.champion_ratings import rate_champion
 from tests.support.builders.cluster_state import (
     GAME,
@@ -30,8 +29,8 @@ A, B, C, D = map(digest, range(10, 14))
 class EventRecorder(StateBuilder):
     """Keeps the events of every command, and the kinds of transitions that there were."""
 
-    def __init__(self, schema: int = SCHEMA_NEWEST) -> None:
-        super().__init__(schema=schema)
+    def __init__(self) -> None:
+        super().__init__()
         self.events: tuple[Event, ...] = ()  # of the last command
         self.every: list[Event] = []
         self.whats: set[TransitionKind] = set()
@@ -68,9 +67,8 @@ def regression(drop_elo: float | None, trigger: str = "auto_elo") -> asked.RollB
 
 def everything() -> EventRecorder:
     """A cluster to which everything has happened."""
-    cluster = EventRecorder(schema=1)
+    cluster = EventRecorder()
     cluster.join()
-    cluster.do(asked.FinalizeUpgrade(schema_version=SCHEMA_NEWEST))
     cluster.do(asked.TakeRole(role="LEADER", node="n1", session=1, lease_s=30))
     cluster.do(asked.SetVoters(voters=("n1",)))
     cluster.do(asked.SetVoters(voters=()))

@@ -46,7 +46,7 @@ def test_recent_champions_and_named_nets_are_essential_and_the_rest_of_the_line_
     ],
 )
 def test_a_ledger_must_be_about_as_new_as_the_renters_lease_and_know_its_machines(guest, ledger, is_complete):
-    cluster = StateBuilder(schema=2)
+    cluster = StateBuilder()
     cluster.join()
     cluster.do(TakeRole(role=RENTER, node=cluster.node, session=1, lease_s=LEASE_S))
     cluster.invite(guest)

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 import torch
 
-from managers.state.schema1.architectures import guess_arch
+from managers.state.migrations.schema1.architectures import guess_arch
 from ringrift_core.game.board_types import BOARD_TYPES, PLAYER_COUNTS
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn import input_features

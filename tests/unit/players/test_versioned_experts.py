@@ -2,7 +2,6 @@
 
 import asyncio
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 import torch
@@ -12,15 +11,12 @@ from managers.experiments.planner import plan_experiment
 from managers.experiments.schemas import ExperimentRequest
 from managers.jobs.spec_builder import build_job_spec
 from managers.machine.node_folder import NodeFolder
-from managers.promotion.net_importer import NetImporter, resolve_model_path
+from managers.promotion.net_importer import resolve_model_path
 from managers.state.records.jobs import Job
 from managers.state.records.tasks import TrialTask
-from managers.state.schema import NotFinalizedError
 from p2p.api.public.play import HumanPlayApi
 from p2p.api.schemas.requests import SeatPlayerSpec
-from p2p.cli.cluster_lookup import ClusterLookup
-from p2p.cli.commands import training
-from p2p.cli.promotion.target import locate_model, resolve_model_argument
+from p2p.cli.promotion.target import resolve_model_argument
 from ringrift_core.commands.net import export_net_file
 from ringrift_core.config.schema import Settings
 from ringrift_core.evaluation.matches.match_file import fits_v1_format
@@ -88,43 +84,14 @@ def test_the_first_expert_keeps_a_name_while_expert_improves():
     assert (latest.sha256[:16], latest.search) == (DIGESTS[GAME][-1], 2)
 
 
-def plan_match(name: str, schema: int, game: str = GAME):
+def plan_match(name: str, game: str = GAME):
     request = ExperimentRequest(game=game, players=("heuristic", f"{name}:8"))
-    return plan_experiment(request, StateBuilder(schema=schema).state, Settings())
+    return plan_experiment(request, StateBuilder().state, Settings())
 
 
-@pytest.mark.parametrize(("name", "schema"), list(zip(VERSIONED_EXPERTS[1:], (3, 3, 4), strict=True)))
-def test_an_experiment_waits_until_all_nodes_know_the_name(name, schema):
-    assert plan_match("expert-v1", schema=2)
-    assert plan_match(name, schema)
-    with pytest.raises(NotFinalizedError, match=f"{name} needs state schema {schema}"):
-        plan_match(name, schema - 1)
-
-
-@pytest.mark.parametrize(
-    ("schema", "sent", "played"),
-    [(2, "expert", "expert-v2"), (3, "expert-v3", "expert-v3"), (4, "expert-v4", "expert-v4")],
-)
-def test_nodes_of_every_release_play_an_experiment_with_the_same_expert(tmp_path, schema, sent, played):
-    design = plan_match("expert", schema, "hex8_4p").design
+@pytest.mark.parametrize(("sent", "played"), [("expert-v4", "expert-v4")])
+def test_an_experiment_names_the_version_of_its_expert(tmp_path, sent, played):
+    design = plan_match("expert", "hex8_4p").design
     job = Job.model_construct(id="trial", task=TrialTask(**dict(design), experiment=1, number=0))
     assert design.players[0].built_in == sent
     assert build_job_spec(job, NodeFolder(tmp_path), cores=1, seed=1).players[0] == f"{played}:8"
-
-
-@pytest.mark.parametrize(("schema", "name"), [(1, "expert-v2"), (2, NEWEST_EXPERT)])
-def test_a_cluster_promotes_the_best_expert_that_all_its_nodes_can_read(tmp_path, schema, name):
-    importer = NetImporter(NodeFolder(tmp_path), lambda: 0.0, get_state=lambda: StateBuilder(schema=schema).state)
-    path, _ = asyncio.run(importer.locate("expert", KEY))
-    importer.require_readable_by_members(path)
-    assert path == expert_net_path(KEY, name)
-
-    lookup = SimpleNamespace(node=SimpleNamespace(http=None), nets=(), schema=schema, choose_game=lambda *_: KEY)
-    assert locate_model(lookup, Path("Expert"), (GAME, None, None), dry_run=False) == (path, KEY)
-
-
-@pytest.mark.parametrize(("schema", "name"), [(1, "expert-v2"), (2, NEWEST_EXPERT)])
-def test_training_in_a_data_folder_starts_from_an_expert_that_its_cluster_can_read(tmp_path, monkeypatch, schema, name):
-    monkeypatch.setattr(ClusterLookup, "schema", schema)
-    monkeypatch.setattr(ClusterLookup, "nets", ())
-    assert training._locate_parent(Path("Expert"), tmp_path, GAME) == expert_net_path(KEY, name)

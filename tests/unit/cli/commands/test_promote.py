@@ -481,32 +481,6 @@ def test_a_short_silence_while_a_leader_is_elected_ends_no_request(monkeypatch):
     assert asyncio.run(PromotionClient(ask).promote(request, lambda _: None)) == PROMOTED
 
 
-@pytest.mark.parametrize("forgotten", [RequestError("no request has the number 1", 404), "another person's"])
-def test_a_new_leader_of_an_earlier_version_gets_the_request_again(monkeypatch, forgotten):
-    """It has not heard of it, or has given its number to somebody else."""
-    monkeypatch.setattr(promotion_orders, "POLL_S", 0)
-    request = PromotionRequest(model_path="a.pth", board_type="hex8", num_players=2)
-    other = request.model_copy(update={"model_path": "other.pth"})
-    asked: list[str] = []
-
-    async def ask(method: str, path: str, _body: object = None) -> dict[str, object]:
-        asked.append(f"{method} {path}")
-        if method == "POST":
-            return PromotionTicket(number=len(asked), request=request).model_dump(mode="json")
-        if path == "/admin/promote/3":
-            return PromotionTicket(number=3, request=request, progress=TicketStatus.DONE, result=PROMOTED).model_dump(
-                mode="json"
-            )
-        if isinstance(forgotten, Exception):
-            raise forgotten
-        return PromotionTicket(number=1, request=other, progress=TicketStatus.DONE, result=REFUSED).model_dump(
-            mode="json"
-        )
-
-    assert asyncio.run(PromotionClient(ask).promote(request, lambda _: None)) == PROMOTED
-    assert asked == ["POST /admin/promote", "GET /admin/promote/1", "POST /admin/promote", "GET /admin/promote/3"]
-
-
 # ---- duties ----
 
 

@@ -5,9 +5,7 @@ from pathlib import Path
 import pytest
 
 from managers.machine.node_folder import NodeFolder
-from ringrift_core.players.names import expert_net_path
-from ringrift_core.training.run_files.run_folder import RUN_FILE
-from tests.support.builders.cluster_state import GAME, KEY, OTHER_GAME, A
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, A
 from tests.unit.cli.harness import model_row, write_file
 
 FOLDER = NodeFolder(Path("node"))
@@ -59,19 +57,6 @@ def test_the_game_is_the_only_stored_one_or_the_only_one_that_is_still_trained(c
 
     node.train("hex8_3p", OTHER_GAME)
     assert "specify which game" in cli("train --data-dir node", 2).stderr
-
-
-def test_a_new_run_for_an_unfinalized_cluster_trains_a_net_that_it_can_read(cli, node, runs):
-    store_games(GAME)
-    node.train(GAME, cluster_id="abc", schema_version=2)
-    cli("train --data-dir node")
-    node.train(GAME, cluster_id="abc", schema_version=1)
-    assert "not finalized" in cli("train --data-dir node --parent expert").stderr
-    cli("train --data-dir node --set training.net_version=2")
-    write_file(Path("runs/1", RUN_FILE))
-    cli("train --data-dir node")
-    assert [run.options["net_version"] for run in runs] == [None, 1, 2, None]
-    assert runs[1].options["parent"] == expert_net_path(KEY, "expert-v2")
 
 
 def test_the_parent_may_be_a_net_of_the_cluster(cli, node, runs):

@@ -225,17 +225,6 @@ def test_a_restart_applies_its_flags_before_any_service_runs_and_a_one_off_comma
     assert asyncio.run(start(3)) == (3, 3)
 
 
-def test_changes_need_a_finalized_upgrade_which_stores_the_settings_in_force(config):
-    def scenario(node):
-        assert "upgrade finalize" in config("set", "seed=5", code=2)
-        assert "upgrade finalize" in config("history")
-        assert "seed: 4" in config("diff")
-        fetch_blocking(config.folder, "POST", "/admin/upgrade/finalize", {})
-        assert node.state.settings.values == {"seed": 4}
-
-    config.run(scenario, seed=4, **{"node.initial_schema": 1})
-
-
 SAVED = {"changed": True, "revision": 4, "dry_run": False, "changes": []}
 
 

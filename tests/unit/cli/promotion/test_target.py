@@ -8,7 +8,6 @@ from managers.machine.node_folder import NodeFolder
 from managers.promotion.net_importer import model_path_for_digest
 from p2p.cli.promotion.target import choose_rollback_game
 from ringrift_core.errors import PreconditionError
-from ringrift_core.players.names import expert_net_path
 from tests.support.builders.cluster_state import GAME, KEY, OTHER_GAME, A, B, C
 from tests.unit.cli.harness import URL, model_row, write_file
 
@@ -37,16 +36,6 @@ def test_a_name_means_a_file_of_the_nodes_folder(cli, locate, tmp_path, compiled
     assert locate("models") == ("models", GAME), "the promotion reports that this is a folder"
     assert "typo" in cli("promote --model typo", 2).stderr
     assert compiled
-
-
-def test_an_unfinalized_cluster_gets_only_nets_that_all_its_nodes_can_read(cli, node, stub, locate):
-    node.train(GAME, cluster_id="abc", schema_version=1)
-    assert locate("expert --dry-run") == (str(expert_net_path(KEY, "expert-v2")), GAME)
-    stub("managers.promotion.net_importer.read_net_version", 2)
-    assert locate("new.pth") == ("new.pth", GAME)
-    write_file(Path("new.pth"))
-    assert "a net of version 2" in cli(f"promote --model new.pth --game {GAME}", 2).stderr
-    assert locate(f"new.pth --game {OTHER_GAME} --dry-run") == ("new.pth", OTHER_GAME)
 
 
 def test_a_remote_node_prefers_its_nets_then_its_files(cli, stub, locate, compiled):

@@ -278,15 +278,6 @@ def test_a_slow_check_promotes_although_newer_nets_have_passed_and_then_waits_fo
     desk.run(story)
 
 
-@pytest.mark.parametrize(("schema", "is_verified"), [(2, False), (3, True)])
-def test_a_failed_ablation_needs_a_result_file_only_after_finalization(tmp_path, schema, is_verified):
-    desk = Desk(tmp_path, GUEST)
-    job = desk.cluster.state.jobs.find_finished_gauntlet(A, desk.path.stem)
-    failed = job.model_copy(update={"outcome": desk.outcome.model_copy(update={"verdict": "failed"})})
-    desk.cluster.state = desk.cluster.state.model_copy(update={"form": f"ringrift.state/{schema}"})
-    assert (desk.evidence._lookup_fault(failed) is None) == is_verified
-
-
 def test_a_failed_exclusion_of_matches_is_retried_after_a_pause(tmp_path: Path):
     desk = Desk(tmp_path, GUEST)
     desk.bring_files()

@@ -4,12 +4,12 @@ import pytest
 
 from managers.cluster.heartbeat_table import JOBS_MAX
 from managers.cluster.stalled_jobs import StalledJobReaper
-from managers.jobs.progress_summary import JobProgress, ProgressMetrics
+from managers.jobs.progress_summary import JobProgress
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import HaltAll
 from managers.state.records.jobs import JobStatus
 from ringrift_core.config.schema import Settings
-from tests.support.builders.cluster_state import A, StateBuilder, selfplay, training
+from tests.support.builders.cluster_state import StateBuilder, selfplay, training
 
 GUEST = "guest.aa000001"
 FROZEN = JobProgress(progress="step 1 of 100", silent_s=0.0)
@@ -54,12 +54,6 @@ def test_a_guests_training_must_advance_and_gets_twice_as_long_next_time():
 
 def test_games_get_hours():
     assert Leader(task=selfplay()).minutes_until_requeued(lambda _: JobProgress(progress="0 games")) == 361
-
-
-@pytest.mark.parametrize(("share", "minutes"), [(None, 361), (0.5, 21), (1.0, 361)])
-def test_so_do_the_matches_before_and_after_the_steps_of_a_contest(share, minutes):
-    leader = Leader(task=training(parent=A).model_copy(update={"size": "nano", "rival_size": "micro"}))
-    assert leader.minutes_until_requeued(lambda _: JobProgress(gauge=ProgressMetrics(share=share))) == minutes
 
 
 def test_missing_heartbeats_do_not_prove_that_a_job_is_gone():

@@ -3,7 +3,7 @@
 Use StateBuilder where the order of commands matters.
 """
 
-from managers.state.cluster_state import ClusterState, snapshot_format_name
+from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job, JobTable
 from managers.state.records.ladder_ratings import LadderRating
 from managers.state.records.learners import Learner, NetRecord, Reign, SelfplayCount
@@ -16,7 +16,6 @@ from managers.state.records.tasks import (
     TrialPlayer,
     TrialTask,
 )
-from managers.state.schema import SCHEMA_NEWEST
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult
 from ringrift_core.players.names import NEWEST_EXPERT
 from tests.support.builders.cluster_state import (
@@ -104,7 +103,7 @@ def make_learner(*nets, champions=(), how="gate", rows=0, game=GAME, **fields):
     return Learner(game=game, nets=records, reigns=reigns, **defaults | fields)
 
 
-def make_state(*records, schema=SCHEMA_NEWEST, **fields):
+def make_state(*records, **fields):
     """A state with these members, learners and jobs. The jobs are named j0, j1, ... and ended in that order."""
     jobs = [record for record in records if isinstance(record, Job)]
     jobs = [job.model_copy(update={"id": f"j{index}"}) for index, job in enumerate(jobs)]
@@ -116,7 +115,7 @@ def make_state(*records, schema=SCHEMA_NEWEST, **fields):
             finished={job.id: job for job in jobs if job.ended_at is not None},
         ),
     }
-    return ClusterState(form=snapshot_format_name(schema), now=START).model_copy(update=tables | fields)
+    return ClusterState(now=START).model_copy(update=tables | fields)
 
 
 def select_commands(decision, command_type):

@@ -383,10 +383,3 @@ def test_a_rollback_for_other_reasons_is_no_regression(cluster: EventRecorder, d
 def test_a_halt_says_who_and_why(cluster: EventRecorder):
     assert cluster.told(asked.HaltAll(by="me", reason="")) == [("LOOP_HALTED", {"reason": NO_REASON, "by": "me"})]
     assert cluster.told(asked.ResumeAll(by="me")) == [("LOOP_RESUMED", {})]
-
-
-def test_finalizing_is_an_event_except_when_a_cluster_is_founded():
-    finalize, upgraded = asked.FinalizeUpgrade(schema_version=2), EventRecorder(schema=1)
-    upgraded.join()
-    assert upgraded.told(finalize) == [("UPGRADE_FINALIZED", {"schema_version": 2})]
-    assert EventRecorder(schema=1).told(finalize) == []

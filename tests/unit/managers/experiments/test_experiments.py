@@ -360,7 +360,6 @@ def test_the_loss_curves_of_the_first_trials_outlive_their_files(tmp_path):
         (folder / "train.jsonl").write_text("\n".join(json.dumps({"step": step, **losses}) for step in range(40)))
     for job in lab.tick():
         done = lab.completion(job).outcome.model_dump() | {"runs": folders}
-        assert asyncio.run(build_complete_command(job, done, schema=2)).outcome.curves == ()
         lab.do(asyncio.run(build_complete_command(job, done)))
     first_trial, *_, last_trial = lab.report().trials
     assert last_trial.number == 5

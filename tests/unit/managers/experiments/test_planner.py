@@ -9,9 +9,9 @@ from managers.experiments.planner import TrialCostModel, plan_experiment
 from managers.experiments.schemas import ExperimentRequest
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import SoloTrainingTime
-from ringrift_core.errors import InvalidArgumentError, RingriftError
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.nn.net_cost import inference_multiplications
-from tests.support.builders.cluster_state import GAME, OTHER_GAME, StateBuilder, training
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, training
 from tests.support.builders.settings import build_settings
 from tests.unit.managers.deciders.snapshots import make_ended_job, make_state
 from tests.unit.managers.experiments.test_experiments import Lab
@@ -99,14 +99,3 @@ def test_the_default_game_is_the_first_one_in_training(paused, chosen, game):
     request = ExperimentRequest(players=("random", "heuristic"), game=chosen)
     settings = build_settings(GAME, OTHER_GAME, paused_games=tuple(paused))
     assert plan_experiment(request, ClusterState(), settings).design.game == game
-
-
-def test_versioned_names_of_the_bundled_net_wait_for_the_upgrade():
-    def plan(player):
-        return plan_experiment(
-            ExperimentRequest(players=("random", player)), StateBuilder(schema=2).state, build_settings()
-        )
-
-    assert plan("expert").design.players[0].built_in == "expert"
-    with pytest.raises(RingriftError, match="expert-v2"):
-        plan("expert-v2")

@@ -11,7 +11,6 @@ from managers.files import shard_table
 from managers.files.shard_table import ShardTable
 from managers.machine.node_folder import NodeFolder
 from ringrift_core.errors import StorageError
-from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.shard_index import ShardIndex
 from ringrift_core.selfplay.shard_manifest import QUARANTINE
 from tests.support.nodes.file_holder import GAME, advancing_clock, write_fake_shard
@@ -70,19 +69,6 @@ def test_without_an_index_the_shards_of_earlier_runs_count_but_new_ones_wait(fol
     assert counted(table) == (4, 0)
     put(folder, 3)
     assert counted(table) == counted(started(folder)) == (4, 1)
-
-
-def test_the_folder_of_an_earlier_release_counts_the_same_here_and_back_there(folder: NodeFolder):
-    """That release indexes every shard. Without its list it takes all of them as announced."""
-    index, stems = ShardIndex(folder.shard_index), put(folder, 3)
-    index.scan(folder.shards(GAME))
-    folder.announced.write_text(f"{GAME} {stems[0]}\n{GAME} {stems[1][:9]}")
-    table = started(folder)
-    table.delete(ref for ref in table.list_shards_blocking() if ref.stem == stems[0])
-    write_fake_shard(folder.shards(GAME), b"new")
-    assert counted(table) == (6, 1)
-    assert not folder.announced.exists()
-    assert index.scan(folder.shards(GAME)).of(ConfigKey.parse(GAME)).games == 8
 
 
 def test_a_quarantined_shard_no_longer_counts(folder: NodeFolder):

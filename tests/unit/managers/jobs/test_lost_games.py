@@ -7,16 +7,15 @@ from tests.support.builders.cluster_state import A, StateBuilder, selfplay, trai
 
 
 @pytest.mark.parametrize(
-    ("schema", "task", "samples"),
+    ("task", "samples"),
     [
-        (2, training(rows_made=3000), FIRST_RUN_SHARE * 2000),
-        (2, training(parent=A, rows_made=3000), LATER_RUN_SHARE * 2000),
-        (1, training(rows_made=3000), 0),
-        (2, selfplay(), 0),
+        (training(rows_made=3000), FIRST_RUN_SHARE * 2000),
+        (training(parent=A, rows_made=3000), LATER_RUN_SHARE * 2000),
+        (selfplay(), 0),
     ],
 )
-def test_a_run_needs_a_share_of_the_samples_that_were_new_when_it_was_queued(schema, task, samples):
-    cluster = StateBuilder(schema=schema)
+def test_a_run_needs_a_share_of_the_samples_that_were_new_when_it_was_queued(task, samples):
+    cluster = StateBuilder()
     cluster.train_net(A, rows_made=1000)
     cluster.count_games(500, rows=5000)
     job = cluster.job(cluster.enqueue(task))

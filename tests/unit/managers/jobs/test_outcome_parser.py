@@ -7,9 +7,7 @@ import pytest
 
 from managers.jobs.outcome_parser import (
     EXPERIMENT_CURVES_MAX,
-    RATINGS_MAX,
     build_complete_command,
-    fit_to_schema,
     parse_outcome,
 )
 from managers.state.records.jobs import Job
@@ -85,14 +83,6 @@ def test_a_canary_has_its_blocks():
     assert (found.blocks[0].opponent, found.blocks[0].wins) == (B, (0, 1, 2))
 
 
-def test_a_guess_is_no_rating_and_there_are_not_too_many():
-    guess = RATING | {"link": "prior"}
-    found = outcome("canary", ratings=[guess, *[RATING] * 200])
-    assert isinstance(found, CanaryOutcome)
-    assert len(found.ratings) == RATINGS_MAX
-    assert outcome("canary", ratings=[guess]).ratings == ()
-
-
 @pytest.mark.parametrize(
     ("kind", "changes"),
     [
@@ -154,13 +144,11 @@ def run_folder(tmp_path):
     return tmp_path
 
 
-@pytest.mark.parametrize(("number", "schema", "curves"), [(0, 3, 2), (0, 2, 0), (EXPERIMENT_CURVES_MAX // 2, 3, 0)])
+@pytest.mark.parametrize(("number", "curves"), [(0, 2), (EXPERIMENT_CURVES_MAX // 2, 0)])
 @threadless
-async def test_only_the_first_trials_of_an_experiment_store_their_losses(run_folder, number, schema, curves):
+async def test_only_the_first_trials_of_an_experiment_store_their_losses(run_folder, number, curves):
     job = job_of("training").model_copy(update={"task": TRIAL.model_copy(update={"number": number})})
-    command = await build_complete_command(
-        job, {"counts": [[1, 1, 1]], "diverged": [], "runs": [run_folder] * 2}, schema
-    )
+    command = await build_complete_command(job, {"counts": [[1, 1, 1]], "diverged": [], "runs": [run_folder] * 2})
     assert [[point.total for point in curve] for curve in command.outcome.curves] == [[3]] * curves
 
 
@@ -172,9 +160,6 @@ async def test_only_a_run_is_completed_with_the_losses_beside_its_candidate(run_
     assert (await build_complete_command(job_of(kind), DONE[kind])).curve == ()
 
 
-def test_a_gauntlet_keeps_what_its_schema_can_store():
+def test_a_gauntlet_keeps_its_ablations_and_its_share_against_the_champion():
     gauntlet = outcome("gauntlet", rows=[ROW, ROW | {"opponent": "no_net"}], qualification={"share": 0.25})
-    old = fit_to_schema(gauntlet, 2)
-    new = fit_to_schema(gauntlet, 3)
-    assert (len(old.ratings), len(old.ablations), old.champion_share) == (1, 0, None)
-    assert (len(new.ratings), len(new.ablations), new.champion_share) == (0, 1, 0.25)
+    assert (len(gauntlet.ratings), len(gauntlet.ablations), gauntlet.champion_share) == (0, 1, 0.25)

@@ -409,8 +409,6 @@ def test_a_log_that_was_never_opened_writes_nothing(tmp_path):
     log = DurableLog(DiskFolder(tmp_path))
     with pytest.raises(StorageError, match="is not open"):
         log.append([b"x"])
-    with pytest.raises(StorageError, match="is not open"):
-        log.bump_required_schema(2)
     assert (log.last, list(tmp_path.iterdir())) == (0, [])
 
 

@@ -22,7 +22,6 @@ from managers.state.commands import (
     AddNet,
     Cancel,
     CommandPayload,
-    FinalizeUpgrade,
     HaltAll,
     Promote,
     QueueGauntlet,
@@ -176,7 +175,6 @@ def test_a_net_that_passes_is_promoted_and_the_result_says_against_whom():
 
 def test_a_request_waits_for_the_rating_unless_it_is_forced():
     async def ask(desk):
-        await desk.do(FinalizeUpgrade(schema_version=3))
         return await desk.evaluate(A), await desk.promotion.force(B, *WHERE, "a test")
 
     _, (passed, forced) = asked(ask)

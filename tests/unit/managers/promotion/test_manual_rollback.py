@@ -17,7 +17,7 @@ from managers.report.learning.listings import list_model_rows
 from managers.report.node_status import StatusInputs, build_node_status
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState, CommandResult
-from managers.state.commands import FinalizeUpgrade, Promote
+from managers.state.commands import Promote
 from managers.state.proposer import Proposer
 from managers.state.records.learners import Learner
 from managers.state.records.tasks import AgentRating
@@ -194,7 +194,6 @@ def test_a_baseline_counts_on_other_nodes_and_callers_choose_their_thresholds(tm
         settings = LiveSettings(Settings())
         installer = ModelInstaller(settings, NodeFolder(tmp_path / "other"))
         other = ManualRollback(settings, rollback._consensus, rollback._proposer, installer, rollback._clock)
-        await rollback._proposer.propose(FinalizeUpgrade(schema_version=2))
         await rollback.set_baseline(GAME, {"elo": 1600})
         assert other.should_rollback(GAME)[0]
         is_due, reason = other.should_rollback(GAME, RollbackThresholds(80, min_games_for_evaluation=7))

@@ -13,7 +13,6 @@ from managers.machine.node_folder import NodeFolder
 from managers.promotion import net_importer
 from managers.promotion.net_importer import NetImporter, resolve_model_path
 from managers.state.commands import LabelNet
-from managers.state.schema import NotFinalizedError
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
@@ -309,17 +308,6 @@ async def test_a_name_means_a_net_of_the_cluster_unless_a_file_has_it(reader, fo
     assert (await importer.locate("best"))[0] == folder.models / "best"
 
 
-@pytest.mark.parametrize(("version", "size"), [(2, "nano"), (1, "4x48")])
-@threadless
-async def test_a_net_that_old_members_cannot_read_needs_a_finalized_upgrade(reader, folder, monkeypatch, version, size):
-    monkeypatch.setattr(net_importer, "read_net_version", lambda _path: version)
-    monkeypatch.setattr(net_importer, "read_net_size", lambda _path: size)
-    folder.net(B).touch()
-    with pytest.raises(NotFinalizedError):
-        await reader.importer(get_state=lambda: StateBuilder(schema=1).state).register_upload(folder.net(B), KEY)
-    await reader.importer(get_state=lambda: StateBuilder(schema=2).state).register_upload(folder.net(B), KEY)
-
-
 @threadless
 async def test_a_damaged_bundled_net_calls_for_a_reinstallation(reader):
     with pytest.raises(StorageError, match="reinstall"):
@@ -336,10 +324,3 @@ async def test_wrapped_and_huge_downloads_are_refused(reader, folder, monkeypatc
     monkeypatch.setattr(net_importer, "SIZE_MAX", 1)
     with pytest.raises(RulesError, match="exceeds the limit"):
         resolve_model_path(folder, str(download))
-
-
-@pytest.mark.parametrize(
-    ("name", "schema", "chosen"), [("expert", 1, "expert-v2"), ("expert", 2, "expert"), ("expert-v1", 1, "expert-v1")]
-)
-def test_an_unfinalized_cluster_uses_the_last_expert_that_all_members_can_read(name, schema, chosen):
-    assert net_importer.choose_readable_expert(name, schema) == chosen

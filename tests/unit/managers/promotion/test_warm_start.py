@@ -75,12 +75,12 @@ def test_the_adapted_champion_is_submitted_once(cluster, tmp_path):
     assert not list((tmp_path / "models" / "incoming").iterdir())
 
 
-@pytest.mark.parametrize(("schema", "name"), [(3, "expert-v3"), (4, "expert-v4")])
-def test_a_game_starts_from_the_newest_bundled_net_that_all_nodes_know(tmp_path, schema, name):
+@pytest.mark.parametrize("name", ["expert-v4"])
+def test_a_game_starts_from_the_newest_bundled_net(tmp_path, name):
     promotion = AsyncMock()
     settings = LiveSettings(build_settings("hex8_4p", selfplay={"bootstrap": "expert"}))
     importer = NetImporter(NodeFolder(tmp_path), lambda: START)
-    starter = WarmStarter(settings, importer, promotion, StateBuilder(schema=schema), SimpleNamespace(is_leader=True))
+    starter = WarmStarter(settings, importer, promotion, StateBuilder(), SimpleNamespace(is_leader=True))
     asyncio.run(starter.submit_initial_nets())
     _, net, promoted_name = promotion.promote_bundled_net.await_args.args
     assert (net.sha256, promoted_name) == (file_sha256(expert_net_path(ConfigKey.parse("hex8_4p"), name)), name)
@@ -171,8 +171,8 @@ class FakeNets:
         self.requests.append(("adapted", str(request.config_key)))
 
 
-async def poll_twice(nets, schema=3, **sections):
-    cluster = StateBuilder("a", schema=schema)
+async def poll_twice(nets, **sections):
+    cluster = StateBuilder("a")
     crowned(cluster, HEX, A)
     settings = LiveSettings(build_settings(HEX, MORE, **sections))
     service = WarmStarter(settings, nets, nets, cluster, SimpleNamespace(is_leader=True)).service
@@ -193,8 +193,8 @@ async def test_the_bootstrap_setting_chooses_the_first_net(selfplay, requests, c
     assert "WARNING" not in caplog.text
 
 
-@pytest.mark.parametrize(("schema", "warning"), [(2, "finaliz"), (3, f"{MORE} cannot start from the bundled net")])
+@pytest.mark.parametrize("warning", [f"{MORE} cannot start from the bundled net"])
 @threadless
-async def test_an_unusable_bundled_net_is_logged_once(schema, warning, caplog):
-    await poll_twice(FakeNets(is_damaged=True), schema, selfplay={"bootstrap": "expert"})
+async def test_an_unusable_bundled_net_is_logged_once(warning, caplog):
+    await poll_twice(FakeNets(is_damaged=True), selfplay={"bootstrap": "expert"})
     assert sum(warning in message for message in caplog.messages) == 1

@@ -4,11 +4,11 @@ import pytest
 
 from managers.cluster.hardware_reports import OWN_VERSIONS, GpuReport, NodeGpus
 from managers.cluster.heartbeat_table import NodeReport
-from managers.deciders.learning.recipe import YOUNG
 from managers.rental.auto_scaling import AutoScaler
 from managers.rental.view_builder import RenterObservations, build_cluster_view
 from managers.state.records.learners import SelfplayCount
 from ringrift_core.config.schema import Settings
+from ringrift_core.training.stages import YOUNG
 from tests.support.builders.cluster_state import GAME, START, A, B, C, single_node
 from tests.support.builders.rented_fleet import MeteredFleet
 from tests.support.builders.settings import build_settings

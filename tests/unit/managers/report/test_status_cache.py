@@ -8,7 +8,7 @@ import pytest
 
 from managers.report.status_cache import FRESH_S, SETTLED_S, StatusCache
 from managers.runtime.condition import Condition, ConditionType
-from managers.state.commands import FinalizeUpgrade, HaltAll, Join
+from managers.state.commands import HaltAll, Join
 from managers.state.records.members import CLOCK_SESSION_MIN
 from tests.support.builders.cluster_state import GAME
 from tests.support.builders.settings import build_settings
@@ -92,7 +92,6 @@ async def test_only_the_followers_of_a_large_cluster_let_their_status_age(
 
 async def lead_rented_machine(node, monkeypatch):
     monkeypatch.setattr(type(node), "is_leader", True)
-    await node.write(FinalizeUpgrade(schema_version=2))
     await node.write(Join(node=RENTAL_1, session=CLOCK_SESSION_MIN, cores=1, gpus=1, origin="rented"))
     assert node.state.is_rented(RENTAL_1)
 

@@ -9,7 +9,6 @@ from managers.runtime.unschedulable_reasons import (
     MEMORY_PRESSURE,
     PAUSED,
     PREEMPTED,
-    PROTOCOL_TOO_OLD,
     RULES_DIFFER,
     infer_reason_code,
 )
@@ -23,7 +22,6 @@ from managers.runtime.unschedulable_reasons import (
         ("disk: 1.0 GB are free, node.disk_floor_gb wants 2: free some space", DISK_PRESSURE),
         ("memory: 1.0 of 64.0 GB are free", MEMORY_PRESSURE),
         ("two processes run with its key, because its data folder was copied: stop one of them", DUPLICATE_KEY),
-        ("speaks protocol 1, but the oldest supported version is 2: update it", PROTOCOL_TOO_OLD),
         ("plays by other rules (0123456789ab, but this node's rules are ba9876543210): update it", RULES_DIFFER),
         (DUPLICATE_NODE.summary, DUPLICATE_KEY),
         ("silent for 40 s", ""),

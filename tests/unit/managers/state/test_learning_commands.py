@@ -4,17 +4,14 @@ import pytest
 
 from managers.state import commands
 from managers.state.records.learners import SelfplayCount
-from managers.state.records.run_history import LossSample
 from tests.support.builders.cluster_state import (
     GAME,
     GATE,
     A,
     B,
-    C,
     StateBuilder,
     add_net_command,
     promotion,
-    training_outcome,
 )
 
 
@@ -34,18 +31,6 @@ def test_the_games_that_a_run_cannot_find_are_written_off_after_its_last_attempt
             )
         )
         assert cluster.learner().untrained_data == SelfplayCount(games=games, rows=30 * games)
-
-
-def test_the_history_includes_runs_from_before_the_upgrade_and_keeps_later_curves():
-    cluster = StateBuilder(schema=1)
-    cluster.train_net(A)
-    cluster.do(commands.FinalizeUpgrade(schema_version=2))
-    cluster.expect_refusal(commands.FinalizeUpgrade(schema_version=2))
-    run = cluster.enqueue_training()
-    curve = (LossSample(step=1, total=1, policy=1, value=1, learning_rate=1),)
-    cluster.do(commands.Complete(job=run, fence=cluster.lease(run), outcome=training_outcome(B), curve=curve))
-    cluster.train_net(C)
-    assert [(entry.sha256, entry.curve) for entry in cluster.learner().history] == [(A, ()), (B, curve), (C, ())]
 
 
 @pytest.mark.parametrize(("restarts_training", "current", "status"), [(False, A, "queued"), (True, B, "cancelled")])
@@ -71,9 +56,9 @@ def test_an_aborted_gauntlet_counts_as_learning_and_does_not_undo_a_promotion(is
     assert (cluster.learner().nets[A].status == "promoted") is is_promoted_meanwhile
 
 
-@pytest.mark.parametrize(("schema", "journal_node"), [(2, None), (3, "a")])
-def test_only_a_gauntlet_remembers_the_node_with_its_journal(schema, journal_node):
-    cluster = StateBuilder("a", schema=schema)
+@pytest.mark.parametrize("journal_node", ["a"])
+def test_only_a_gauntlet_remembers_the_node_with_its_journal(journal_node):
+    cluster = StateBuilder("a")
     cluster.start_job(cluster.add_candidate(A))
     cluster.start_selfplay()
     assert [job.journal_node for job in cluster.state.jobs.on("a")] == [journal_node, None]

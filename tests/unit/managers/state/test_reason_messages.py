@@ -4,7 +4,7 @@ import ast
 from pathlib import Path
 from string import Formatter
 
-import pytest
+from managers.state.versioned_codec import decode_result
 
 import managers.state
 from managers.state.cluster_state import CommandResult
@@ -12,7 +12,6 @@ from managers.state.commands import Cancel, Drain
 from managers.state.reason_messages import JOB_CAUSES, REFUSALS, describe_job_end_reason
 from managers.state.records.jobs import JobEndCause
 from managers.state.refusals import CommandRefusal, RefusalCode
-from managers.state.versioned_codec import decode_result
 from tests.support.builders.cluster_state import StateBuilder
 
 
@@ -33,9 +32,8 @@ def test_every_refusal_passes_the_parameters_of_its_text():
     assert raised == set(RefusalCode)
 
 
-@pytest.mark.parametrize("schema", [1, 2])
-def test_rewording_does_not_change_the_snapshot(monkeypatch, schema):
-    before, after = StateBuilder(schema=schema), StateBuilder(schema=schema)
+def test_rewording_does_not_change_the_snapshot(monkeypatch):
+    before, after = StateBuilder(), StateBuilder()
     assert before.expect_refusal(Drain(node="{x}")) == "{x} is not a member of the cluster"
     monkeypatch.setitem(REFUSALS, RefusalCode.NOT_A_MEMBER, "unknown node {node}")
     assert after.expect_refusal(Drain(node="{x}")) == "unknown node {x}"
@@ -48,9 +46,8 @@ def test_an_unexpected_refusal_from_a_voter_is_still_shown():
     assert [decode_result(result).reason for result in (unknown, incomplete)] == [unknown.reason, "unknown job ?"]
 
 
-@pytest.mark.parametrize("schema", [1, 2])
-def test_a_cause_is_worded_but_what_a_person_wrote_is_not(schema):
-    cluster = StateBuilder(schema=schema)
+def test_a_cause_is_worded_but_what_a_person_wrote_is_not():
+    cluster = StateBuilder()
     lost, cancelled = cluster.start_selfplay(), cluster.start_selfplay()
     cluster.join(session=2)
     cluster.do(Cancel(job=cancelled, reason="the node began anew"))

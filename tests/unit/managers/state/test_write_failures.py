@@ -27,9 +27,6 @@ class FakeLog:
     def recover(self) -> RecoveredLog:
         return RecoveredLog(0, None, (), ())
 
-    def bump_required_schema(self, schema: int) -> None:
-        assert schema == 1
-
     def append(self, bodies: Sequence[bytes]) -> int:
         self.began.set()
         self.go.wait(30)

@@ -6,8 +6,7 @@ from dataclasses import replace
 import pytest
 from aiohttp.test_utils import TestServer
 
-from p2p.auth.schema_fence import OutdatedNodeFence
-from tests.support.nodes.guarded_node import ADMIN_TOKEN, WORKER, GuardedNode, bearer_header, build_credentials
+from tests.support.nodes.guarded_node import ADMIN_TOKEN, GuardedNode, bearer_header, build_credentials
 
 
 def send(node, request, **changes):
@@ -19,15 +18,6 @@ def send(node, request, **changes):
             return await request
 
     return asyncio.run(run())
-
-
-@pytest.mark.parametrize(("schemas", "handled"), [([2, 2], 0), ([1, 2], 1)])
-def test_an_old_member_is_refused_even_if_the_upgrade_is_finalized_during_its_request(schemas, handled):
-    node = GuardedNode(build_credentials())
-    seen = {}
-    fence = OutdatedNodeFence(lambda: schemas[len(node.reached)], seen.__setitem__)
-    response = send(node, node.request("GET", "/status", node.signed_header("GET", "/status")), fence=fence)
-    assert (response.code, len(node.reached), seen) == ("schema_too_old", handled, {WORKER: 1})
 
 
 def test_a_node_outside_a_cluster_knows_no_sender():

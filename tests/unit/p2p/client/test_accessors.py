@@ -21,7 +21,6 @@ from p2p.client import (
     NodeRefusal,
     PromotionController,
     RollbackManager,
-    RollbackThresholds,
     SyncPlanner,
     pipeline_actions,
     promotion_client,
@@ -206,21 +205,6 @@ def test_whether_to_roll_back_and_baselines_are_matters_of_the_node(node: Record
     assert RollbackManager().should_rollback("square8_2p") == (True, "weak")
     RollbackManager().set_baseline("square8_2p", {"elo": 1850})
     assert node.requests[-1].body == {"metrics": {"elo": 1850}}
-
-
-def test_thresholds_that_an_older_node_would_ignore_are_refused_with_the_setting(node: RecordedNode):
-    theirs = {
-        "enabled": True, "settling_seconds": 120, "elo_drop_threshold": 50, "elo_drop_window_hours": 24,
-        "win_rate_drop_threshold": 0.1, "error_rate_threshold": 0.05, "min_games_for_evaluation": 50,
-    }  # fmt: skip
-    node.responses = {
-        "GET /config": {"settings": {"rollback": theirs}, "provenance": {}},
-        "GET /admin/rollback/square8_2p": {"should_rollback": False, "reason": "well"},
-    }
-    assert RollbackManager(thresholds=RollbackThresholds()).should_rollback("square8_2p") == (False, "well")
-    other = RollbackManager(thresholds=RollbackThresholds(elo_drop_threshold=80.0))
-    with pytest.raises(RulesError, match=r"the node uses 50; set rollback\.elo_drop_threshold"):
-        other.should_rollback("square8_2p")
 
 
 def test_a_model_id_is_a_configuration(node: RecordedNode):

@@ -8,7 +8,6 @@ import pytest
 
 from managers.report.status_lists import FINDING_KINDS
 from managers.runtime.condition import ConditionType
-from managers.state.schema import SCHEMA_NEWEST
 from p2p.doctor import diagnose, machine_probe, node_probes
 from p2p.doctor.facts import (
     DataFolderFacts,
@@ -36,7 +35,6 @@ class ExaminedNode:
             "/health": {"status": "ok", "reasons": ["slow"], "degraded": ["BACKUP"]},
             "/status": {},
             "/config": {"settings": {"node": {"node_id": "a", "peers": ["running:1"], **NO_PORTS}}},
-            "/upgrade": {"text": "finalize it"},
         }
 
     def fetch(self, _folder, _method, path, **_):
@@ -72,7 +70,6 @@ def test_a_running_node_is_examined_with_its_own_settings_and_findings(node):
     node.responses["/status"] = {
         "node_id": "a",
         "cluster_id": "c",
-        "schema_version": 1,
         "clock_apart_s": 3,
         "findings": findings,
     }
@@ -83,24 +80,22 @@ def test_a_running_node_is_examined_with_its_own_settings_and_findings(node):
         health="ok",
         reasons=("slow", "BACKUP"),
         cluster="c",
-        upgrade="finalize it",
         settings_conflicts={"seeds differ": "remove it"},
     )
     assert (facts.listening.now, facts.clock.ahead_of_node_s, facts.slurm) == (True, 3, None)
     assert facts.peers == (PeerFacts(address="running:1"),)
-    assert (messages["upgrade"], messages["cluster settings"]) == ("finalize it", "seeds differ")
+    assert messages["cluster settings"] == "seeds differ"
     assert messages["tls"] == "none: plain HTTP"
 
 
 @pytest.mark.parametrize(
     ("status", "name", "has_error"),
-    [({"node": "a", "waits_for": "for peers"}, "a", False), ({"schema_version": SCHEMA_NEWEST}, "", True)],
+    [({"node": "a", "waits_for": "for peers"}, "a", False), ({}, "", True)],
 )
 def test_only_a_node_that_has_joined_is_expected_to_send_its_settings(node, status, name, has_error):
     node.responses |= {"/status": status, "/config": None}
-    facts, messages = node.examine()
+    facts, _ = node.examine()
     assert (facts.running.node_id, facts.running.cluster, bool(facts.settings.running_error)) == (name, "", has_error)
-    assert "upgrade" not in messages
 
 
 def test_a_node_with_an_unreadable_status_is_examined_with_the_local_settings(node):
@@ -110,9 +105,9 @@ def test_a_node_with_an_unreadable_status_is_examined_with_the_local_settings(no
     assert (facts.listening.now, facts.peers[0].address) == (False, "local:1")
 
 
-@pytest.mark.parametrize(("schema", "topics"), [(None, {"cluster settings"}), (1, {"upgrade"}), (SCHEMA_NEWEST, set())])
-def test_a_new_folder_is_compared_with_its_peers_and_an_old_one_is_reminded_to_upgrade(node, schema, topics):
+@pytest.mark.parametrize("is_used", [False, True])
+def test_a_new_folder_is_compared_with_its_peers(node, is_used):
     node.is_running = False
-    node.folder = DataFolderFacts(used=schema is not None, schema_version=schema)
+    node.folder = DataFolderFacts(used=is_used)
     _, messages = node.examine()
-    assert messages.keys() & {"cluster settings", "upgrade"} == topics
+    assert ("cluster settings" in messages) != is_used

@@ -297,7 +297,7 @@ def test_the_lists_of_the_latest_silent_nodes_are_kept_until_they_return(build_n
 
 
 def test_files_are_found_by_kind_and_game_and_only_own_nodes_may_report_withdrawals(build_node, caplog):
-    node = build_node("a", "b", RENTED, schema=2)
+    node = build_node("a", "b", RENTED)
     shard = fake_shard(1)
     for name, withdrawn in [("b", INVITED), (RENTED, INVITED_2)]:
         node.peers[name].hold(fake_file("net", b"net"), fake_shard(1, game=OTHER_GAME), shard)

@@ -1,6 +1,6 @@
 """The deadlines of the file services leave room for the work that they watch."""
 
-from p2p.exchange.audits import audit_dispatcher, guest_replicator, policy_sync
+from p2p.exchange.audits import audit_dispatcher, guest_replicator
 from p2p.exchange.replication import shard_replicator
 from p2p.exchange.retention import shard_merger
 from p2p.training import checkpoint_replicator
@@ -9,7 +9,6 @@ from p2p.training import checkpoint_replicator
 def test_no_service_counts_as_hanging_during_its_slowest_step(build_node):
     limits_s = {service.name: service.progress_s for service in build_node("a").files.services}
     assert limits_s["AUDITS"] > audit_dispatcher.PASS_S
-    assert limits_s["AUDIT_POLICY"] > policy_sync.CALL_S
     assert limits_s["GUEST_REPLICATION"] > guest_replicator.OFFERS_MAX * guest_replicator.OFFER_S
     assert limits_s["RUN_COPIES"] > checkpoint_replicator.STEP_S
     assert limits_s["SHARD_MERGER"] > shard_merger.MERGE_S

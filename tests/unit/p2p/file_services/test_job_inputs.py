@@ -8,8 +8,6 @@ from managers.jobs.lost_games import GamesLostError
 from managers.state.commands import ReportTrustedAddress
 from managers.state.ports import LaunchError
 from managers.state.records.learners import SelfplayCount
-from p2p.exchange.audits.policy_sync import AuditPolicy
-from p2p.exchange.manifests import GuestWithdrawal
 from p2p.file_services import job_inputs
 from p2p.file_services.job_inputs import REFRESH_EACH_S, REFRESH_S
 from p2p.training.ddp_invitation import DdpInvitation
@@ -105,10 +103,9 @@ def test_a_full_disk_or_a_timeout_fails_the_launch(build_node, monkeypatch):
         fetch(node, job)
 
 
-def test_the_replay_window_follows_the_leaders_withdrawals_and_waits_briefly_for_each_node(build_node):
-    node = build_node("a", "b", "c", INVITED, leader="b", schema=2)
-    policy = AuditPolicy(audited_from="rented", withdrawn={INVITED: GuestWithdrawal(at=1, why="false games")})
-    node.peers["b"].routes["GET /cluster/audit-policy"] = policy
+def test_the_replay_window_follows_withdrawals_and_waits_briefly_for_each_node(build_node):
+    node = build_node("a", "b", "c", INVITED, leader="b")
+    node.files.withdrawn.set_withdrawal(INVITED, "false games")
     node.peers["b"].hold(NEW, OLDEST.listed(guest=INVITED))
     node.peers["b"].delay_s = REFRESH_S + 2 * REFRESH_EACH_S
     node.store(OLD, fake_shard(1, game=OTHER_GAME))

@@ -9,11 +9,10 @@ import pytest
 
 from managers.events.records import ActivityLine
 from managers.runtime.condition import Condition, ConditionType
-from managers.state.commands import FinalizeUpgrade, HaltAll, Join, RemoveMember
+from managers.state.commands import HaltAll, Join, RemoveMember
 from p2p.api.port_security import load_listener_security
 from p2p.api.request_metrics import RequestMetrics
 from p2p.membership.join.stored_membership import load_contacts
-from p2p.membership.repair.stopped_node import SCHEMA_FACT
 from p2p.node import http_server
 from p2p.node.http_server import NodeHttpServer
 from p2p.node.orchestrator import CONTACTS_S
@@ -72,12 +71,11 @@ async def test_a_node_is_ready_once_it_has_applied_its_own_join_and_while_it_is_
 
 
 @threadless
-async def test_contacts_pins_and_the_schema_are_saved_for_the_next_start_only_when_they_change(settings):
+async def test_contacts_and_pins_are_saved_for_the_next_start_only_when_they_change(settings):
     store = MemoryStore()
     async with unstarted_node(settings) as node:
         node.link.basics = replace(node.link.basics, store=store, pins={})
         node.local.folder.key.parent.mkdir(exist_ok=True)
-        await node.local.write(FinalizeUpgrade(schema_version=2))
         await join(node, "a")
         await join(node, "b")
         (service,) = (service for service in node.services if service.name == "CONTACTS")
@@ -86,7 +84,7 @@ async def test_contacts_pins_and_the_schema_are_saved_for_the_next_start_only_wh
             await node.local.write(RemoveMember(node="b"))  # outdated contacts are better than none
             await asyncio.sleep(CONTACTS_S)
     assert [contact.address for contact in await load_contacts(store)] == ["b:1"]
-    assert (store.facts[SCHEMA_FACT], store.writes) == (2, 2)
+    assert store.writes == 1
     assert load_pins(settings.node.data_dir) == {"b": node_key("b").text}
     assert service.progress_s > CONTACTS_S
 

@@ -1,7 +1,6 @@
 """What the start of a node changes in the cluster's settings, and which conflicts are reported."""
 
 import asyncio
-import json
 from types import SimpleNamespace
 
 import pytest
@@ -10,17 +9,13 @@ from managers.local_node import LocalObservations
 from managers.machine.node_folder import NodeFolder
 from managers.state.commands import (
     ChangeSettings,
-    FinalizeUpgrade,
     InitClusterId,
     Join,
-    SetVoters,
-    TakeRole,
 )
 from p2p.backup.restore import build_new_cluster_state
 from p2p.node.settings_conflicts import SettingsConflictMonitor
 from p2p.node.settings_sync import RETRY_S, SettingsSync
 from ringrift_core.config.loading import load_settings
-from ringrift_core.config.settings_patch import explicitly_set_values
 from ringrift_core.errors import StorageError
 from tests.support.builders.cluster_state import StateBuilder
 from tests.support.nodes.lone_node import StubNode
@@ -34,8 +29,8 @@ RATING_GAMES = {"evaluation.rating_games": 16}  # needs schema 3
 class Nodes(StateBuilder):
     """A cluster that `a` founds and leads."""
 
-    def __init__(self, root, schema=2):
-        super().__init__(schema=schema)
+    def __init__(self, root):
+        super().__init__()
         self.root, self.starts = root, 0
 
     def create(self, name, explicit, *, joined=True, may_write=True, **more):
@@ -196,93 +191,16 @@ def test_a_restored_cluster_keeps_its_settings_and_takes_the_founders_flags(clus
     assert cluster.values == {"seed": 2, STEPS: 9}
 
 
-def test_the_leader_seeds_an_upgraded_cluster_at_finalization(tmp_path):
-    cluster = Nodes(tmp_path, schema=1)
-    cluster.start("b", {"seed": 6})
-    follower, leader = cluster.start("b", {"seed": 7}), cluster.start("a", {"seed": 2})
-    assert cluster.state.settings is None
-    assert not list(follower.start_notes())
-    cluster.do(FinalizeUpgrade(schema_version=2))
-    for sync in (follower, leader, follower):
-        asyncio.run(sync.push_local_settings())
-    assert (cluster.values, follower.ignored) == ({"seed": 2}, {"seed": 7})
-
-
-@pytest.mark.parametrize("is_founding", [True, False])
-@pytest.mark.parametrize(
-    "newer", [RATING_GAMES, {"training.trigger_threshold_samples": 9}, {"selfplay.bootstrap": "expert"}]
-)
-def test_a_value_that_is_newer_than_the_schema_waits_for_finalization(tmp_path, caplog, newer, is_founding):
-    cluster = Nodes(tmp_path, schema=2)
-    if not is_founding:
-        cluster.start("a", {})
-    sync = cluster.start("a", {"seed": 3, **newer})
-    assert (cluster.values, sync.ignored) == ({"seed": 3}, {})
-    (note,) = sync.start_notes()
-    assert next(iter(newer)) in note
-    assert "upgrade finalize" in note
-    assert note in caplog.text
-
-    cluster.set({"seed": 4})
-    cluster.do(FinalizeUpgrade(schema_version=3))
-    asyncio.run(sync.push_local_settings())
-    assert (cluster.values, sync.ignored) == ({"seed": 4, **newer}, {})
-    assert not list(sync.start_notes())
-
-
-def test_a_value_that_was_left_out_is_applied_by_the_first_start_after_finalization(cluster):
-    cluster.start("a", RATING_GAMES)
-    cluster.do(FinalizeUpgrade(schema_version=3))
-    cluster.start("a", RATING_GAMES)
-    assert cluster.values == {"seed": 2, **RATING_GAMES}
-
-
-def test_finalization_does_not_apply_the_newer_values_of_a_node_that_joined_with_them(cluster):
-    sync = cluster.start("b", RATING_GAMES)
-    cluster.do(FinalizeUpgrade(schema_version=3))
-    asyncio.run(sync.push_local_settings())
-    assert (cluster.values, sync.ignored) == ({"seed": 2}, RATING_GAMES)
-
-
 def test_a_newer_value_that_the_cluster_already_has_is_not_reported(cluster):
     cluster.set(RATING_GAMES)
     assert not list(cluster.start("a", {"seed": 2, **RATING_GAMES}).start_notes())
-
-
-def test_before_finalization_explicit_values_and_the_defaults_of_voters_conflict(tmp_path):
-    cluster, requests, checks = Nodes(tmp_path, schema=1), [], {}
-    flags = {"a": {"seed": 2}, "voter": {}, "plain": {}, "flagged": {"seed": 7}}
-    loaded = {name: load_settings(overrides=values, environment={}) for name, values in flags.items()}
-
-    async def ask(node, *_, **__):
-        requests.append(node)
-        settings = loaded[node].settings.model_dump(mode="json")
-        return json.dumps({"settings": settings, "provenance": dict(loaded[node].provenance)})
-
-    for name, own in loaded.items():
-        local, sync = cluster.create(
-            name, explicitly_set_values(own.settings), settings=own.settings, status=LocalObservations()
-        )
-        checks[name] = (
-            local,
-            SettingsConflictMonitor(local, sync, SimpleNamespace(request=ask), lambda: cluster.advance(1000)),
-        )
-    cluster.do(TakeRole(role="LEADER", node="a", session=1, lease_s=60))
-    cluster.do(SetVoters(voters=("a", "voter")))
-    for _, check in [*checks.values()] * 2:
-        asyncio.run(check.poll())
-    voter = "the settings of voter differ from the leader's: seed is 1 (leader: 2)"
-    flagged = "the settings of flagged differ from the leader's: seed is 7 (leader: 2)"
-    texts = [[finding.message for finding in local.status.settings_conflicts] for local, _ in checks.values()]
-    assert texts == [[voter, flagged], [voter], [], [flagged]]
-    assert len(requests) == 6, "once per session"
 
 
 def test_a_comparison_that_keeps_failing_is_logged_once(tmp_path, caplog):
     async def ask(*_, **__):
         return b"not settings"
 
-    cluster = Nodes(tmp_path, schema=1)
+    cluster = Nodes(tmp_path)
     cluster.create("b", {})
     local, sync = cluster.create("a", {}, settings=load_settings(environment={}).settings, status=LocalObservations())
     check = SettingsConflictMonitor(local, sync, SimpleNamespace(request=ask), iter(range(0, 10**6, 1000)).__next__)

@@ -236,7 +236,7 @@ def test_who_has_no_key_is_no_peer_and_who_has_no_address_can_only_dial():
     assert [(peer.node, peer.addresses) for peer in found] == [("a", ()), ("c", ("[::1]:5",))]
 
 
-def test_a_voter_is_dialled_where_it_was_found_and_one_of_the_released_version_also_at_the_next_port():
+def test_a_voter_is_dialled_where_it_was_found():
     cluster = StateBuilder()
     for node, raft in (("b", "b:8770"), ("c", "c:8771")):
         cluster.do(
@@ -252,7 +252,7 @@ def test_a_voter_is_dialled_where_it_was_found_and_one_of_the_released_version_a
     found = build_raft_peers(cluster.state, {"b", "c"}, {"b": "10.0.0.9:9000", "c": "[::9]:9010"})
     assert [peer.addresses for peer in found] == [
         ("10.0.0.9:9000", "b:8770"),
-        ("[::9]:9011", "[::9]:9010", "c:8771", "c:8770"),
+        ("[::9]:9010", "c:8771", "c:8770"),
     ]
 
 

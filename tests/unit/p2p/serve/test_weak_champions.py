@@ -107,14 +107,6 @@ def test_a_node_that_lags_does_not_erase_a_rating(tmp_path, cluster):
     assert poll(server) == (EXPERT, {WEAKER})
 
 
-def test_the_elo_from_an_earlier_release_is_on_the_old_scale(tmp_path, cluster):
-    server = Server(cluster, tmp_path / "cache")
-    cluster.champion = {"name": "champion", "sha256": cluster.champion["sha256"], "version": 1, "elo": 2180.0}
-    assert poll(server) == ("champion", {UNMEASURED})
-    player = server.champions.get_champion_info(GAME)
-    assert (player.elo, player.old_scale_elo) == (None, 2180)
-
-
 def test_fields_of_a_later_release_are_ignored(tmp_path, cluster):
     cluster.rate(wins=8)
     cluster.champion["vs_bundled"]["sims"] = 64

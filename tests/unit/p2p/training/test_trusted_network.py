@@ -35,11 +35,11 @@ def test_the_address_and_the_gpu_model_are_published_when_they_change(build_node
     assert not node.files.network.conditions
 
 
-@pytest.mark.parametrize(("session", "schema"), [(2, 3), (1, 1)])
+@pytest.mark.parametrize("session", [2])
 def test_nothing_is_proposed_before_the_session_has_joined_or_in_an_old_schema(
     build_node, monkeypatch, session, schema
 ):
-    node = build_node("a", schema=schema)
+    node = build_node("a")
     node.session = session
     node.jobs.host.trusted_network = "192.0.2.0/24"
     monkeypatch.setattr(trusted_network, "find_interface", lambda *_: SimpleNamespace(address="192.0.2.1"))

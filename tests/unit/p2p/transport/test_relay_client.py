@@ -10,7 +10,7 @@ import pytest
 from managers.state.commands import RemoveMember
 from p2p.auth.lanes import Lane
 from p2p.transport.client.signed_calls import UnreachableError
-from p2p.transport.relay_client import BUSY_S, OLD_S, PARKED_EACH, POLL_S, RANK_CHECK_S, RelayClient
+from p2p.transport.relay_client import BUSY_S, PARKED_EACH, POLL_S, RANK_CHECK_S, REFUSED_S, RelayClient
 from p2p.transport.relay_server import NOT_PARKED, READY
 from tests.support.builders.cluster_state import StateBuilder
 from tests.support.nodes.exchange_node import RENTED, RENTED_2, refusal
@@ -62,7 +62,7 @@ def test_a_busy_relay_is_skipped_briefly_and_an_outdated_one_for_long(relays, er
     relays.errors["b"] = error
 
     async def run():
-        for after_s in (0, BUSY_S / 2, BUSY_S, OLD_S):
+        for after_s in (0, BUSY_S / 2, BUSY_S, REFUSED_S):
             await asyncio.sleep(after_s)
             with pytest.raises(OSError, match="no relay connection"):
                 await client.dial("laptop")

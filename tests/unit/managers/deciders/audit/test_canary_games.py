@@ -18,9 +18,9 @@ RENTED, OTHER_RENTED, INVITED = "guest.12345678", "guest.87654321", "guest.00123
 LOST, EVEN, WON = (0,) * 60, (1,) * 60, (2,) * 600  # games won in each block
 
 
-def reigning(*guests: str, schema: int = 2) -> StateBuilder:
+def reigning(*guests: str) -> StateBuilder:
     """A cluster with the node `a` and some guests, in which B has replaced A."""
-    cluster = StateBuilder("a", schema=schema)
+    cluster = StateBuilder("a")
     for node in ("a", *guests):
         cluster.join(node)
     cluster.add_champion(A)
@@ -104,9 +104,9 @@ def test_games_that_end_at_the_same_time_keep_their_own_players():
     assert not rolls_back(cluster)
 
 
-@pytest.mark.parametrize(("schema", "player"), [(1, "no longer known"), (2, RENTED)])
-def test_games_whose_job_is_forgotten_confirm_nothing(schema, player):
-    cluster = reigning(RENTED, schema=schema)
+@pytest.mark.parametrize("player", [RENTED])
+def test_games_whose_job_is_forgotten_confirm_nothing(player):
+    cluster = reigning(RENTED)
     cluster.do(TakeRole(role=RENTER, node=cluster.node, session=1, lease_s=400.0))
     plays(cluster, RENTED, LOST)
     cluster.state = cluster.state.model_copy(update={"jobs": type(cluster.state.jobs)()})

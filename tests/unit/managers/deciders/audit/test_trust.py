@@ -9,7 +9,6 @@ from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import AddNet, Assign, Complete, Drain
 from managers.state.records.members import NodeTrustOrigin
 from managers.state.records.tasks import GauntletOptions, TrainingOutcome
-from p2p.membership.join.guest_tokens import create_join_token
 from tests.support.builders.champion_ratings import queue_rating
 from tests.support.builders.cluster_state import A, B, StateBuilder, selfplay, training
 from tests.support.builders.settings import build_settings
@@ -45,14 +44,6 @@ def gauntlet_of_a_net_made_by(cluster: StateBuilder, node: str) -> str:
     outcome = TrainingOutcome(candidate=A, size_bytes=1, version=1, steps=10, samples_total=1, rows=1000, evaluations=0)
     cluster.do(Complete(job=name, fence=fence, outcome=outcome))
     return cluster.gauntlet().id
-
-
-def test_in_schema_1_the_name_of_a_guest_shows_whether_its_machine_is_rented():
-    state = StateBuilder("a", schema=1).state.model_copy(update={"cluster_id": "c" * 32})
-    people = {create_join_token(state, (), until=1e9)[0].node[:8] for _ in range(300)}
-    rented = {create_join_token(state, (), until=1e9, rented=True)[0].node[:8] for _ in range(300)}
-    assert people == {"guest.00"}
-    assert "guest.00" not in rented
 
 
 @pytest.mark.parametrize(

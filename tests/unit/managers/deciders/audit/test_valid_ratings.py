@@ -85,9 +85,9 @@ def rate_on(cluster, node, wins):
     cluster.do(Complete(job=job.id, fence=cluster.start_job(job.id, node), outcome=rating_outcome(2000, wins=wins)))
 
 
-def rate_successor(wins, schema=4):
+def rate_successor(wins):
     """The first champion won half of its games against the bundled net, and its successor 55 % against it."""
-    cluster = StateBuilder(schema=schema)
+    cluster = StateBuilder()
     cluster.force_promote(A)
     rate_on(cluster, "a", 100)
     cluster.complete(cluster.add_candidate(B), gauntlet_outcome().model_copy(update={"champion_share": 0.55}))
@@ -112,7 +112,3 @@ def test_a_repeated_rating_stands_whatever_it_says():
     cluster = rate_successor(60)
     rate_on(cluster, "a", 60)
     assert (rated_nets(cluster), queue_rating(cluster)) == ([A, B], [])
-
-
-def test_no_rating_is_repeated_until_the_upgrade_is_finalized():
-    assert rated_nets(rate_successor(60, schema=3)) == [A, B]

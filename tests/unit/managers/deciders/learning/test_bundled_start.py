@@ -21,7 +21,6 @@ from tests.support.builders.cluster_state import (
     GAME,
     A,
     B,
-    StateBuilder,
     add_net_command,
     digest,
     rating_outcome,
@@ -64,13 +63,6 @@ def test_selfplay_waits_for_the_bundled_net_and_then_uses_it():
     assert not list(scheduler.pause_conditions(cluster.state, cluster.now))
     assert not needs_bundled_net(cluster.state, GAME, improve())
     assert scheduler.build_task(cluster.state, GAME).model == BUNDLED
-
-
-def test_an_unfinalized_cluster_says_what_to_do():
-    state = StateBuilder(schema=2).state
-    (wait,) = SelfplayScheduler(improve()).pause_conditions(state, 0.0)
-    assert "upgrade finalize" in wait.message
-    assert not needs_bundled_net(state, GAME, improve())
 
 
 @pytest.mark.parametrize("build_cluster", [single_node, with_champion])

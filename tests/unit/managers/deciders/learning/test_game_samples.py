@@ -2,12 +2,13 @@
 
 import pytest
 
-from managers.deciders.learning.game_samples import BUNDLED_DRAWS, count_samples
+from managers.deciders.learning.game_samples import count_samples
 from managers.deciders.learning.starting_net import build_bundled_promotion
 from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from managers.state.commands import AddNet
 from ringrift_core.config.schema import Settings
 from ringrift_core.training.sample_reuse import plan_training_steps, spent_sample_budget
+from ringrift_core.training.stages import BUNDLED_DRAWS
 from tests.support.builders.cluster_state import GAME, GAME_OF_THREE, A, B, C, StateBuilder, training_outcome
 
 

@@ -7,12 +7,10 @@ from managers.deciders.learning.evaluation_budget import gauntlet_cooldown_s
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.learning.rating_scheduler import RatingScheduler, choose_links
 from managers.deciders.signal_computer import UnifiedSignalComputer
-from managers.jobs.outcome_parser import fit_to_schema
-from managers.state.commands import FinalizeUpgrade, QueueGauntlet
+from managers.state.commands import QueueGauntlet
 from managers.state.records.learners import Learner, add_ladder_rating
 from managers.state.records.rating_lookups import elo_at_promotion, search_adjusted_elo
 from managers.state.records.tasks import AblationResult, required_nets
-from managers.state.versioned_codec import decode_state, encode_state
 from ringrift_core.evaluation.ratings.estimates import EloEstimate
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.players.ladder import REFERENCE, ladder_rungs
@@ -28,7 +26,6 @@ from tests.support.builders.cluster_state import (
     StateBuilder,
     digest,
     gauntlet_outcome,
-    rating,
     rating_outcome,
 )
 from tests.support.builders.settings import build_settings
@@ -59,7 +56,7 @@ def test_a_champion_is_rated_once_even_if_its_game_is_not_trained(game):
     cluster.complete(job.id, rating_outcome(1900))
     assert queue(cluster) == []
     assert cluster.learner(game).rating(A).elo == 1900
-    assert decode_state(encode_state(cluster.state)) == cluster.state
+    assert cluster.machine.load(cluster.machine.dump(cluster.state)) == cluster.state
 
 
 def test_a_champion_is_compared_with_the_first_net_the_start_of_the_rental_and_the_latest_gain():
@@ -76,11 +73,9 @@ def test_a_champion_is_compared_with_the_first_net_the_start_of_the_rental_and_t
     assert required_nets(tasks[-1]) == (NETS[3], NETS[1], NETS[2])
 
 
-@pytest.mark.parametrize(
-    ("schema", "evaluation", "lengths"), [(4, {}, (800, 2000)), (4, {"rating_games": 10}, (10, 20)), (3, {}, (0, 0))]
-)
-def test_written_settings_and_the_schema_limit_the_matches_after_a_gain(schema, evaluation, lengths):
-    cluster = StateBuilder(schema=schema)
+@pytest.mark.parametrize(("evaluation", "lengths"), [({}, (800, 2000)), ({"rating_games": 10}, (10, 20))])
+def test_written_settings_limit_the_matches_after_a_gain(evaluation, lengths):
+    cluster = StateBuilder()
     cluster.force_promote(A)
     (job,) = queue(cluster, evaluation=evaluation)
     assert (job.task.long_match_games, job.task.stranger_games) == lengths
@@ -93,25 +88,20 @@ def test_a_paused_game_is_not_rated():
 
 
 @pytest.mark.parametrize("key", CONFIG_KEYS, ids=str)
-def test_a_new_bundled_net_causes_a_new_rating_once_all_nodes_know_it(key):
-    cluster = StateBuilder(schema=3)
+def test_a_new_bundled_net_causes_a_new_rating(key):
+    cluster = StateBuilder()
     cluster.force_promote(A, game=str(key))
-    assert rate(cluster, 1900, bundled="expert-v3").bundled == "expert-v3"
-    assert queue(cluster) == []
-
-    cluster.do(FinalizeUpgrade(schema_version=4))
+    rate(cluster, 1900, bundled="expert-v3")
     if expert_net_path(key) != expert_net_path(key, "expert-v3"):
         assert rate(cluster, 1900, bundled="expert-v4").bundled == "expert-v4"
     assert queue(cluster) == []
 
 
 def test_an_upgrade_rates_the_champion_again_and_the_new_scale_is_neither_loss_nor_gain():
-    cluster = StateBuilder(schema=2)
+    cluster = StateBuilder()
     cluster.add_champion(A, elo=2300)
     cluster.add_champion(B, elo=2600)
-    assert queue(cluster) == []
     assert cluster.learner().elo_scale == "old"
-    cluster.do(FinalizeUpgrade(schema_version=3))
     assert rate(cluster, 1700).no_net_baseline
     learner = cluster.learner()
     assert (learner.elo_scale, learner.rating(B).elo, learner.old_scale_rating(B).elo) == ("ladder", 1700, 2600)
@@ -133,15 +123,6 @@ def test_the_ablations_are_played_unless_the_gate_has_shown_them():
     assert rate(cluster, 1400, fails_no_net_baseline=True).no_net_baseline
     cluster.add_champion(digest(2))
     assert rate(cluster, 1450).no_net_baseline
-
-
-@pytest.mark.parametrize("schema", [1, 2, 3])
-def test_each_schema_stores_what_it_can_of_a_gauntlet(schema):
-    cluster = StateBuilder(schema=schema)
-    outcome = gauntlet_outcome(ratings=(rating(A),))
-    outcome = outcome.model_copy(update={"ablations": (ABLATION,), "champion_share": 0.5})
-    cluster.complete(cluster.add_candidate(A), fit_to_schema(outcome, schema))
-    assert bool(cluster.learner().ratings) == (schema < 3)
 
 
 @pytest.mark.parametrize(("share", "player"), [(0.1, A), (0.45, B)])

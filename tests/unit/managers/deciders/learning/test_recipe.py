@@ -8,15 +8,7 @@ from hypothesis import strategies as st
 
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.learning.game_samples import GameSamples, count_bundled_samples
-from managers.deciders.learning.recipe import (
-    BACKLOG_MAX,
-    SIMS_MAX,
-    STEPS_MAX,
-    TEST_DRAWS_MIN,
-    TRAINED_DRAWS,
-    current_plan,
-    plan_game,
-)
+from managers.deciders.learning.recipe import BACKLOG_MAX, SIMS_MAX, STEPS_MAX, TEST_DRAWS_MIN, current_plan, plan_game
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from managers.jobs.spec_builder import GPU_PACK_S
@@ -26,6 +18,7 @@ from ringrift_core.config.loading import load_settings
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.training.replay_window.shard_selector import ShardSelector
 from ringrift_core.training.replay_window.window_size import reachable_samples
+from ringrift_core.training.stages import TRAINED_DRAWS
 from tests.support.builders.cluster_state import GAME, A, B
 from tests.support.builders.settings import build_settings
 from tests.tidy import ROOT
@@ -47,9 +40,9 @@ games = st.sampled_from(sorted(map(str, CONFIG_KEYS)))
 sizes = st.sampled_from(["2x32", "nano", "micro", "small"])
 
 
-def plan(samples, new=0, schema=4, **sections):
+def plan(samples, new=0, **sections):
     samples = replace(samples, new=new, played=samples.played + new)
-    return plan_game(samples, build_settings(**sections), schema)
+    return plan_game(samples, build_settings(**sections))
 
 
 def decide_everything(state, settings, game):
@@ -220,12 +213,6 @@ def test_a_written_first_run_is_tested_at_once():
     assert plan(YOUNG, training={"bootstrap_steps": 300}).draws_until_test.value == 0
 
 
-@pytest.mark.parametrize(("schema", "training", "size"), [(2, {}, "2x32"), (1, {}, "nano"), (2, {"steps": 10}, "nano")])
-def test_the_first_net_is_small(schema, training, size):
-    assert plan(GameSamples(GAME), schema=schema, training=training).size.value == size
-
-
-@pytest.mark.parametrize(("schema", "search", "test_sims"), [(1, 1, 64), (3, 2, 64), (4, 2, 16)])
-def test_a_cluster_that_is_not_finalized_gets_what_its_members_know(schema, search, test_sims):
-    chosen = plan(BUNDLED, schema=schema)
-    assert (chosen.search_version.value, chosen.test_sims.value) == (search, test_sims)
+@pytest.mark.parametrize(("training", "size"), [({}, "2x32"), ({"steps": 10}, "nano")])
+def test_the_first_net_is_small(training, size):
+    assert plan(GameSamples(GAME), training=training).size.value == size

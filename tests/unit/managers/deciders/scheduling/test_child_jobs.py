@@ -10,7 +10,6 @@ from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.scheduling.training_groups import (
     HELPERS_MAX,
     decide_helper_jobs,
-    undersized_group_conditions,
 )
 from managers.report.job_details import DispatchContext, explain_job_status
 from managers.report.status_lists import render_wait_row
@@ -26,7 +25,6 @@ from managers.state.commands import (
     RequeueJob,
 )
 from managers.state.records.jobs import SoloTrainingTime
-from managers.state.schema import NotFinalizedError
 from tests.support.builders.cluster_state import (
     GAME,
     OTHER_GAME,
@@ -51,17 +49,16 @@ from tests.unit.p2p.auth.test_command_authorization import refused
 
 
 class SharedRun(StateBuilder):
-    """A contest on the first of some one-core nodes."""
+    """A run on the first of some one-core nodes."""
 
-    def __init__(self, nodes="abc", machines=2, schema=2):
-        super().__init__(nodes[0], schema=schema)
+    def __init__(self, nodes="abc", machines=2):
+        super().__init__(nodes[0])
         for node in nodes:
             self.join(node, cores=1)
         self.settings = build_settings(training={"machines": machines})
-        self.run = self.enqueue(training().model_copy(update={"size": "nano", "rival_size": "micro"}))
+        self.run = self.enqueue(training().model_copy(update={"size": "nano"}))
         self.fence = self.start_job(self.run)
-        if schema > 1:
-            self.do(self.pace("nano"))
+        self.do(self.pace("nano"))
 
     def pace(self, size):
         return ReportSoloTrainingTime(job=self.run, fence=self.fence, pace=SoloTrainingTime(size=size, alone_s=500))
@@ -194,17 +191,6 @@ def test_a_run_reports_one_pace_for_each_net():
 def test_only_the_node_of_the_run_reports_its_pace_and_fails_its_helpers(nodes, code):
     cluster = SharedRun(nodes)
     assert refused(cluster.pace("micro"), cluster) == refused(failure(*cluster.decide()), cluster) == code
-
-
-def test_helpers_need_finalization_and_a_finding_says_so():
-    cluster = SharedRun(schema=1)
-    with pytest.raises(NotFinalizedError):
-        cluster.do(cluster.pace("nano"))
-    assert cluster.decide() == ()
-    (finding,) = undersized_group_conditions(cluster.state, cluster.settings, cluster.now)
-    assert "upgrade finalize" in finding.remedy
-    assert not [*undersized_group_conditions(cluster.state, build_settings(), cluster.now)]
-    assert not [*undersized_group_conditions(SharedRun().state, cluster.settings, cluster.now)]
 
 
 def test_helpers_prefer_the_hosts_gpu_model_and_each_other_node_has_its_own_reason():

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 import pytest
 
-from managers.deciders.learning.recipe import BACKLOG_HIGH, YOUNG
+from managers.deciders.learning.recipe import BACKLOG_HIGH
 from managers.deciders.scheduling.job_resources import NET_BYTES
 from managers.deciders.scheduling.node_selector import NodeSelector
 from managers.deciders.scheduling.queue_populator import BOOTSTRAPPED, QueuePopulator
@@ -15,6 +15,7 @@ from managers.state.field_bounds import COUNT_MAX
 from managers.state.records.settings import ClusterSettings
 from managers.state.records.tasks import SelfplayTask
 from ringrift_core.game.config_key import CONFIG_KEYS
+from ringrift_core.training.stages import YOUNG
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, START, A, B, StateBuilder, selfplay, training
 from tests.support.builders.settings import build_settings
 from tests.unit.managers.deciders.snapshots import (

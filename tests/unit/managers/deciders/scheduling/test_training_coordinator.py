@@ -318,17 +318,6 @@ def test_learning_goes_on_where_a_person_allows_each_row_only_once(cluster: Stat
     assert run_of(cluster, coordinator(passes=1, steps="auto"))[1].steps > 0
 
 
-def test_until_it_is_finalized_a_cluster_trains_only_nets_that_earlier_releases_read(cluster: StateBuilder):
-    old = StateBuilder("a", schema=1)
-    old.join()
-    for each in (old, cluster):
-        each.count_games(200)
-    assert [run_of(each, coordinator())[1].net_version for each in (old, cluster)] == [1, 2]
-    assert run_of(cluster, coordinator(net_version=1))[1].net_version == 1
-    assert run_of(cluster, coordinator(size="2x16"))[1].size == "2x16"
-    assert "upgrade finalize" in why(old, coordinator(size="2x16"))
-
-
 @pytest.mark.parametrize(
     ("samples", "rows", "rate"), [(10**7, 25_000, 1e-4), (10**7, 300_000, 1e-3), (0, 25_000, 1e-3)]
 )
@@ -344,16 +333,11 @@ def test_a_net_trained_elsewhere_learns_slowly_until_the_window_fills(cluster: S
 
 
 @pytest.mark.parametrize(
-    ("nets", "steps", "gpus", "schema", "device"),
-    [
-        ([make_net()], "auto", 1, 3, "gpu"),
-        ([make_net()], 50, 1, 3, None),
-        ([], "auto", 0, 3, "cpu"),
-        ([], "auto", 0, 1, None),
-    ],
+    ("nets", "steps", "gpus", "device"),
+    [([make_net()], "auto", 1, "gpu"), ([make_net()], 50, 1, None), ([], "auto", 0, "cpu")],
 )
-def test_a_run_names_a_device_if_its_length_assumes_one(nets, steps, gpus, schema, device):
-    state = make_state(make_member(gpus=gpus), make_learner(*nets, rows=10**6), schema=schema)
+def test_a_run_names_a_device_if_its_length_assumes_one(nets, steps, gpus, device):
+    state = make_state(make_member(gpus=gpus), make_learner(*nets, rows=10**6))
     assert TrainingCoordinator(build_settings(training={"steps": steps})).training_task(state, GAME).sized_for == device
 
 

@@ -194,7 +194,7 @@ def test_a_wrong_network_and_a_pending_upgrade_are_reported():
     assert not lan.findings()
     lan.advance(REPORT_S + 1)
     assert "fewer than two of your own machines" in lan.findings()
-    (finding,) = undersized_group_conditions(StateBuilder("a", schema=1).state, lan.settings, lan.now)
+    (finding,) = undersized_group_conditions(StateBuilder("a").state, lan.settings, lan.now)
     assert "train alone" in finding.message
 
 

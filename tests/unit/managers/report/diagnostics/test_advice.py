@@ -289,6 +289,6 @@ def test_a_slow_machine_is_ranked_by_the_share_of_games_that_it_loses(games_per_
         assert build_advice_rows(status(), [slow.model_copy(update=changes)]) == ()
 
 
-@pytest.mark.parametrize(("paused", "schema", "hints"), [(False, 3, 1), (True, 3, 0), (False, 2, 0)])
-def test_the_bundled_nets_are_suggested_only_where_they_could_be_used(paused, schema, hints):
-    assert len(build_advice(status(game_status(paused=paused), schema_version=schema)).hints) == hints
+@pytest.mark.parametrize(("paused", "hints"), [(False, 1), (True, 0)])
+def test_the_bundled_nets_are_suggested_only_where_they_could_be_used(paused, hints):
+    assert len(build_advice(status(game_status(paused=paused))).hints) == hints

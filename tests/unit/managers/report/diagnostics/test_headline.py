@@ -8,7 +8,6 @@ from managers.report.diagnostics.advice import build_advice
 from managers.report.diagnostics.advice_records import Headline
 from managers.report.diagnostics.headline import RULES
 from managers.report.diagnostics.problems import PLATEAU_REMEDY, RENTAL_ENDED, SEE_JOBS, SEE_MACHINES
-from managers.report.diagnostics.status_adapter import restore_conditions
 from managers.report.status_lists import WaitReasonRow
 from managers.report.status_records import (
     CandidateStage,
@@ -21,7 +20,7 @@ from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.health import Health
 from managers.state.records.members import Halt
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, digest
-from tests.support.builders.statuses import HOUR_S, NOW, champion_status, game_status, node_row, status
+from tests.support.builders.statuses import HOUR_S, NOW, champion_status, game_status, node_row, status, with_conditions
 from tests.unit.managers.deciders.snapshots import make_rating
 
 VOTERS = ("a", "b", "c", "d", "e")
@@ -200,7 +199,7 @@ def test_of_several_sentences_the_first_of_the_list_wins():
     ]  # fmt: skip
     shown = [headline(found)]
     for change in without:
-        found = restore_conditions(found.model_copy(update={"conditions": (), **change}))
+        found = with_conditions(found.model_copy(update={"conditions": (), **change}))
         shown.append(headline(found))
     assert [headline.id.partition(" ")[0] for headline in shown] == list(RULES)
 

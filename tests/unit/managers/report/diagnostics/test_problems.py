@@ -14,7 +14,6 @@ from managers.report.diagnostics.problems import (
     has_schedulable_workers,
     own_conditions,
 )
-from managers.report.diagnostics.status_adapter import restore_conditions
 from managers.report.node_status import StatusInputs, build_node_status
 from managers.report.status_cache import SUSPENDED_S, GameResumeTracker
 from managers.report.status_records import CONDITIONS_MAX, DaemonRow
@@ -50,17 +49,6 @@ def test_a_critical_condition_is_the_headline_and_a_long_cause_does_not_cut_off_
     headline = build_advice(status(conditions=(on("gpu-1", detail="x" * 300),))).headline
     assert (headline.level, headline.text) == ("bad", "gpu-1: The backup failed.")
     assert headline.second.endswith("Mount it.")
-
-
-def test_advice_is_the_same_from_the_conditions_alone_and_from_the_lists_of_an_older_node():
-    risk = on("", type=ConditionType.STATE_NOT_REPLICATED, severity=Severity.WARNING)
-    inputs = StatusInputs(single_node().state, Settings(), NOW, (GAME,), waits=(STUCK,), conditions=(risk,))
-    full = build_node_status(inputs)
-    advice = build_advice(full)
-    assert advice.headline.id == "stopped waits training"
-    assert [row.id for row in advice.advice] == ["waits training", "danger copies"]
-    assert build_advice(full.model_copy(update={"waits": (), "findings": ()})) == advice
-    assert build_advice(restore_conditions(full.model_copy(update={"conditions": ()}))) == advice
 
 
 def test_every_diagnosed_condition_has_a_remedy():

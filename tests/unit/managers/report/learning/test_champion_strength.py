@@ -123,14 +123,6 @@ def test_commands_wait_only_for_a_rating_that_will_come(cluster, change, inputs,
     assert RatingWait(status).is_over(status) is (reason not in {"Waiting", "Running"})
 
 
-def test_no_rating_comes_before_the_upgrade_is_finalized():
-    cluster = EventRecorder(schema=2)
-    cluster.add_champion(A, elo=2180)
-    status = build_status(cluster)
-    assert "once the upgrade is finalized, Elo 2180 ± 30 (old scale)" in build_advice(status).headline.text
-    assert RatingWait(status).is_over(status)
-
-
 @pytest.mark.parametrize(
     "change", [lambda cluster: cluster.advance(RATING_WAIT_MAX_S), lambda cluster: cluster.force_promote(C)]
 )

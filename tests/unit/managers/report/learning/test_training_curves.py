@@ -14,7 +14,6 @@ from managers.rental.ledger import Ledger
 from managers.rental.spending_history import POINTS_MAX, SpendingHistory, read_spending
 from managers.report.learning.curve_export import encode_csv, encode_tensorboard, tensorboard_filename
 from managers.report.learning.training_curves import build_learning_curves
-from managers.state.commands import FinalizeUpgrade
 from managers.state.records.run_history import RUNS_MAX, SAMPLES_MAX
 from p2p.cli.node_commands.learning_curves import export_tensorboard
 from p2p.rental.spending_sync import SpendingSync
@@ -36,17 +35,6 @@ def test_a_long_history_is_bounded_and_still_covers_its_whole_length():
     assert {run.curve[-1].step for run in history} == {STEPS}
     assert sum(run.elo is not None for run in history) == 12
     assert len(cluster.learner().model_dump_json(include={"history"})) < 256_000
-
-
-def test_runs_from_before_finalization_are_shown_and_taken_over():
-    cluster = StateBuilder(schema=1)
-    train_with_curve(cluster, 1, is_rated=True)
-    (before,) = build_learning_curves(cluster.state, GAME, SpendingHistory()).runs
-    assert (before.elo, before.dollars, cluster.learner().history) == (1200, None, ())
-    cluster.do(FinalizeUpgrade(schema_version=2))
-    train_with_curve(cluster, 2)
-    first, second = build_learning_curves(cluster.state, GAME, SpendingHistory()).runs
-    assert (first, second.samples, len(second.curve)) == (before, 2 * STEPS * BATCH, 32)
 
 
 def test_a_trainer_cannot_stretch_the_axis():

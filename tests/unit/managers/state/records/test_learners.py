@@ -581,12 +581,3 @@ def test_configurations_do_not_touch_each_other(cluster: StateBuilder):
     assert cluster.learner(GAME_OF_THREE).champion is None
     assert set(cluster.learner(GAME_OF_THREE).nets) == {B}
     assert "no net of" in cluster.expect_refusal(promotion(B, expected=A))
-
-
-@pytest.mark.parametrize(("schema", "arch"), [(1, "micro"), (2, "small")])
-def test_only_schema_1_infers_the_architecture_from_the_file_size(schema, arch):
-    cluster, net = StateBuilder(schema=schema), {"size_bytes": 2_000_000, "arch": "small"}
-    cluster.do(asked.AddNet(game=GAME, sha256=A, version=1, parent=None, **net))
-    cluster.complete(cluster.enqueue_training(), training_outcome(B).model_copy(update=net))
-    assert [net.arch for net in cluster.learner().nets.values()] == [arch, arch]
-    assert cluster.machine.load(cluster.machine.dump(cluster.state)) == cluster.state

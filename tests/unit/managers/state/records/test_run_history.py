@@ -2,9 +2,10 @@
 
 import pytest
 
+from managers.state.migrations.old_ratings import _apply_ratings, rebuild_history
 from managers.state.records import run_history
 from managers.state.records.jobs import Job
-from managers.state.records.run_history import LossSample, append_run, apply_ratings, rebuild_history
+from managers.state.records.run_history import LossSample, append_run
 from tests.support.builders.cluster_state import (
     GAME,
     OTHER_GAME,
@@ -45,7 +46,7 @@ def test_old_runs_are_thinned_evenly_but_landmarks_stay(monkeypatch, landmark, k
     for number in range(2, 7):
         history = append_run(history, finished_run(number), (), rated={digest(2)} if landmark == "ladder" else ())
         if landmark == "elo":
-            history = apply_ratings(history, [rating(digest(2))])
+            history = _apply_ratings(history, [rating(digest(2))])
     assert [run.number for run in history] == kept
 
 

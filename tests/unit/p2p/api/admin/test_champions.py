@@ -55,7 +55,7 @@ async def test_a_strategy_is_stored_once_and_a_failure_to_store_it_is_reported(n
     node.refusal = "no quorum"
     assert "no quorum" not in await client.error(DISTRIBUTE, body, 409)
     assert "no quorum" in await client.error(DISTRIBUTE, body | {"strategy": "hybrid"}, 409)
-    node.loop = StateBuilder(schema=1)
+    node.loop = StateBuilder()
     assert "selecting a sync strategy" in await client.error(DISTRIBUTE, body, 409)
 
 

@@ -4,11 +4,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.state.schema import NotFinalizedError
-from p2p.api.admin.cluster_settings import SettingsApi, settings_old_leader_errors
+from p2p.api.admin.cluster_settings import SettingsApi
 from p2p.api.leader_forwarder import FORWARDED_BY
 from p2p.auth.principals import Principal
-from p2p.transport.server.error_responses import error_response
 from tests.support.builders.cluster_state import GAME, StateBuilder
 from tests.support.nodes.direct_calls import DirectClient, FakeLeader
 from tests.support.system.threadless_loop import threadless
@@ -74,13 +72,3 @@ async def test_settings_cannot_change_before_the_initial_ones_are_stored(node, c
     node.loop = StateBuilder()
     assert "initial settings" in await client.error(CHANGE, SEED, 503)
     assert await client.json("GET /config/history") == {"revisions": []}
-
-
-@threadless
-async def test_a_route_that_an_old_leader_lacks_is_explained_by_the_pending_upgrade(node):
-    node.loop = StateBuilder(schema=1)
-    explain = settings_old_leader_errors(node)[CHANGE].error
-    for content in (b"<html>", error_response(409, "busy").body):
-        assert await explain(content) == content
-    with pytest.raises(NotFinalizedError):
-        await explain(error_response(404, "no such path").body)

@@ -6,7 +6,6 @@ from typing import Any
 import pytest
 
 from managers.pipeline import Pipeline
-from managers.state.commands import FinalizeUpgrade
 from tests.support.builders.cluster_state import GAME
 from tests.unit.p2p.api.admin.test_promotion_api import Client, asked, get, post
 from tests.unit.registry.nets import SavedNet, family
@@ -48,7 +47,6 @@ def test_a_strategy_is_stored_once_and_only_for_an_accepted_request(tmp_path: Pa
     async def ask(client: Client, pipeline: Pipeline) -> None:
         status, body = await post(client, PATH, {"model_path": CANONICAL, "strategy": "auto"})
         assert (status, body["error"]["code"]) == (409, "not_finalized")
-        assert (await pipeline.node.write(FinalizeUpgrade(schema_version=2))).accepted
         _, body = await post(client, PATH, {"model_path": CANONICAL, "strategy": "BROADCAST"})
         learner = pipeline.consensus.state.learner(GAME)
         assert body["strategy"] == "broadcast"

@@ -60,7 +60,7 @@ async def test_invalid_requests_are_explained(node, client):
     assert "give either" in await client.error(START)
     for name in ("7", "latest"):
         assert "unknown experiment" in await client.error(f"GET /experiments/{name}", status=404)
-    node.loop = StateBuilder(schema=1)
+    node.loop = StateBuilder()
     assert "an experiment" in await client.error(START, status=409)
 
 

@@ -14,7 +14,7 @@ from p2p.api.admin.uploads import PolledOperations
 from p2p.api.leader_forwarder import FORWARDED_BY
 from p2p.exchange.transfer.parallel_download import FetchError
 from ringrift_core.errors import StorageError
-from tests.support.builders.cluster_state import GAME, A, B, C, StateBuilder, add_net_command
+from tests.support.builders.cluster_state import GAME, A, B, C, add_net_command
 from tests.support.nodes.direct_calls import DirectClient, FakeLeader, in_background
 from tests.support.system.threadless_loop import threadless
 
@@ -99,16 +99,6 @@ async def test_a_taken_name_is_refused_before_the_net_is_added(node):
         await client.json(ADD, NET_A | {"name": "best"})
         assert "already named best" in await client.error(ADD, NET_B | {"name": "best"}, 409)
     assert list(node.loop.learner().nets) == [A]
-
-
-@threadless
-async def test_labels_and_dry_runs_need_a_finalized_upgrade(node):
-    node.loop = StateBuilder(schema=1)
-    async with serving(node) as client:
-        for label in ({"name": "best"}, {"note": "wide"}):
-            assert "naming a net" in await client.error(ADD, NET_A | label, 409)
-        assert (await client.json(ADD, NET_A | {"default_name": "run"}))["model"]["name"] == ""
-        assert "a dry run on the cluster" in await client.error(f"{ADD}/{A}/dry-run", status=409)
 
 
 @pytest.mark.parametrize(("error", "status"), [(FetchError("broken"), 404), (StorageError("broken"), 400), (None, 409)])

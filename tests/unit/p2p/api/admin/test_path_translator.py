@@ -14,7 +14,7 @@ from managers.promotion.net_importer import model_path_for_digest
 from managers.promotion.records import PromotionRequest, PromotionResult, PromotionTicket, RollbackResult
 from managers.promotion.request_tickets import ticket_number
 from p2p.api.admin import path_translator
-from p2p.api.admin.path_translator import NOT_HERE_YET, OLD_LEADER_MESSAGE, NetPathTranslator
+from p2p.api.admin.path_translator import NOT_HERE_YET, NetPathTranslator
 from p2p.api.leader_forwarder import FORWARDED_BY, ForwardedBodyRewriters
 from p2p.exchange.file_catalogue import FileCatalogue
 from p2p.transport.server.error_responses import RequestError
@@ -126,23 +126,6 @@ def test_the_leader_fetches_a_net_first_from_the_node_that_hands_the_order_on(tm
     fetched, error = asked(tmp_path, nets[:1], ask)
     assert fetched == [(ABSENT, ConfigKey.parse(GAME), "b")]
     assert "this file does not exist" in error
-
-
-def test_a_leader_of_an_earlier_version_is_named_as_the_reason(tmp_path: Path, nets: list[SavedNet]):
-    """It looks for the digest on its own disk, or does not know the field."""
-
-    async def ask(_client: Client, pipeline: Pipeline) -> None:
-        translations = follower(pipeline)[1]
-        refusal = {"error": {"code": "not_found", "message": "x/abc.pth: there is no such file", "details": []}}
-        unknown = {"error": {"code": "bad_request", "message": "wrong", "details": ["to_sha256: not permitted"]}}
-        weak = {"error": {"code": "conflict", "message": "hex8_2p has no champion", "details": []}}
-        found = [
-            json.loads(await translations["POST /admin/promote"].error(json.dumps(body).encode()))["error"]["message"]
-            for body in (refusal, unknown, weak)
-        ]
-        assert found == [OLD_LEADER_MESSAGE, OLD_LEADER_MESSAGE, "hex8_2p has no champion"]
-
-    asked(tmp_path, nets[:1], ask, serving=False)
 
 
 def test_a_dry_run_needs_its_file_on_the_node_that_was_called(tmp_path: Path, nets: list[SavedNet]):

@@ -103,7 +103,7 @@ async def test_selfplay_that_cannot_run_is_refused_with_the_reason(leader, clien
     assert "unknown node" in await client.error(route, HEX8 | {"node": "stranger"}, 404)
     assert "its disk is full" in await client.error(route, HEX8 | {"node": "peer"}, 409)
     assert await client.error(route, HEX8, 409) == "the queue is full"
-    leader.loop = StateBuilder(schema=1)
+    leader.loop = StateBuilder()
     assert "on a chosen node" in await client.error(route, HEX8, 409)
 
 

@@ -91,19 +91,6 @@ async def two_nodes(folder: Path, stems: Mapping[str, tuple[str, ...]]) -> Async
             yield session, f"http://127.0.0.1:{server.port}"
 
 
-def test_the_games_of_an_older_node_that_ignores_a_filter_are_filtered_here(tmp_path: Path, monkeypatch):
-    played = played_games("hex8_2p", 3)
-    write_shard(tmp_path / THERE / "shards" / "hex8_2p", played, shard_metadata())
-    monkeypatch.setattr("ringrift_core.play.game_archive.matches_query", lambda *_: True)
-    longest = max(it.ending.plies for it in played)
-
-    async def run() -> None:
-        async with two_nodes(tmp_path, {}) as (session, url), session.get(f"{url}/games?plies_min={longest}") as answer:
-            assert [it["plies"] for it in (await answer.json())["games"]] == [longest]
-
-    asyncio.run(run())
-
-
 def test_a_game_is_listed_and_shown_by_a_node_that_does_not_have_it(tmp_path: Path):
     played = played_games("hex8_2p", 3)
     stem = write_shard(tmp_path / THERE / "shards" / "hex8_2p", played, shard_metadata()).stem

@@ -6,7 +6,6 @@ from collections.abc import Awaitable, Callable
 import pytest
 from aiohttp import web
 
-from managers.deciders.scheduling.training_groups import undersized_group_conditions
 from managers.rental.ledger import Ledger
 from managers.report.diagnostics.advice import build_advice
 from managers.report.diagnostics.advice_records import Advice
@@ -23,7 +22,6 @@ from tests.support.builders.statuses import game_status, status
 from tests.support.nodes.direct_calls import DirectClient, FakeLeader
 from tests.support.nodes.fake_facade import Client, FakeFacade, build_server_parts, run_with_client
 from tests.support.system.threadless_loop import threadless
-from tests.unit.managers.deciders.scheduling.test_child_jobs import SharedRun
 
 
 async def no_leader(_request: web.Request) -> web.StreamResponse:
@@ -96,16 +94,6 @@ def test_a_node_without_a_leader_says_what_it_knows(
 ):
     monkeypatch.setattr(advice_api, "LEADER_S", 0.2)
     assert Advice.model_validate(asked(lambda _own: handler)) == build_advice(FakeFacade().status)
-
-
-def test_missing_helpers_are_reported_once_even_if_the_leader_is_too_old_to_know():
-    cluster = SharedRun(schema=1)
-    own = build_advice(
-        status(conditions=tuple(undersized_group_conditions(cluster.state, cluster.settings, cluster.now)))
-    )
-    for from_leader in (build_advice(status()), own):
-        (line,) = merge_advice(from_leader, own, "gpu-2").advice
-        assert "upgrade finalize" in line.why
 
 
 class RefreshingNode(FakeLeader):

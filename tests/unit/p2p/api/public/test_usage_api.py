@@ -14,7 +14,6 @@ from p2p.api.public import nodes
 from p2p.api.public.nodes import build_cluster_usage
 from p2p.api.query_forwarder import PeerQueryForwarder
 from tests.support.builders.cluster_state import selfplay, single_node
-from tests.support.builders.statuses import node_row
 from tests.support.nodes.direct_calls import DirectClient, FakeLeader, in_background
 from tests.support.system.threadless_loop import threadless
 
@@ -132,17 +131,3 @@ async def test_a_silent_node_is_not_called_and_a_forwarded_query_goes_no_further
     await node.client.json("GET /nodes/peer/usage", sender="silent")
     await node.client.send("GET /nodes/silent/usage?hours=2")
     assert node.asked == [("peer", "/nodes/silent/usage?hours=2")]
-
-
-@threadless
-async def test_an_older_leaders_list_of_nodes_supplies_the_current_figures(tmp_path):
-    node = UsageNode(tmp_path, "peer")
-    rows = [
-        node_row("here"),
-        node_row("peer", resources=resources(20)),
-        node_row("silent", resources=resources(30), alive=False),
-    ]
-    node.peer_responses["peer", "/nodes"] = nodes.build_nodes_page(rows, nodes.NodesQuery()).model_dump(mode="json")
-    usage = await node.client.json("GET /usage")
-    assert [row["now"]["cpu"] for row in usage["nodes"].values()] == [10, 20, None]
-    assert "older version" in usage["note"]

@@ -15,7 +15,6 @@ from managers.state.cluster_state import SMALL_CLUSTER_MAX, ClusterState, Comman
 from managers.state.commands import (
     CommandEnvelope,
     CommandPayload,
-    FinalizeUpgrade,
     HaltAll,
     InitClusterId,
     Join,
@@ -558,29 +557,6 @@ def test_a_follower_in_a_large_cluster_asks_seldom_but_does_not_wait_for_its_own
                 assert found.asked == ["v1 /cluster/watch"]
                 assert (await follower.propose(command(joining(20)), DEADLINE_S)).accepted
                 assert len(follower.state.members) == 21
-
-    asyncio.run(run())
-
-
-@pytest.mark.parametrize(("stale_schema", "last_schema"), [(1, 1), (1, 3), (2, 2), (2, 3)])
-def test_a_follower_does_not_stay_with_a_voter_that_missed_the_finalization(stale_schema, last_schema):
-    async def finalize_up_to(group, newest):
-        for schema in range(2, newest + 1):
-            body = FinalizeUpgrade(schema_version=schema)
-            command = CommandEnvelope(version=schema, client="b", sequence=schema, at=1000.0, body=body)
-            await group.consensus.propose(encode(command), DEADLINE_S)
-
-    async def run() -> None:
-        async with voters("old") as stale, voters("new") as current:
-            await finalize_up_to(stale, stale_schema)
-            await finalize_up_to(current, 3)
-            current.feeds |= stale.feeds
-            timing = replace(TIMING, wait_s=0.0)
-            async with NonVoterConsensus(
-                StateMachine(), current, ("old", "new"), "w", lambda: 0.0, timing, schema_min=last_schema
-            ) as follower:
-                assert follower.state.schema_version >= last_schema
-                await until(lambda: follower.state.schema_version == 3)
 
     asyncio.run(run())
 

@@ -66,7 +66,6 @@ class FakeRaft:
     """A voter that writes down what is done to it and hands out what it is given."""
 
     next_tick_in_s = 0.0
-    required_schema = 2
 
     def __init__(self) -> None:
         self.done: list[tuple[Any, ...]] = []

@@ -296,11 +296,3 @@ def test_a_channel_never_shows_its_keys():
 def test_a_node_refuses_its_own_name():
     with pytest.raises(ChannelError, match="same name"):
         accepting_channel().receive(dialing_channel(voter_identity(B)).start_handshake())
-
-
-def test_a_node_agrees_on_the_version_of_an_older_peer(monkeypatch):
-    newer = accepting_channel()
-    monkeypatch.setattr("p2p.consensus.process.secure_channel.VERSIONS", (1, 2))
-    older = dialing_channel()
-    run_handshake(older, newer)
-    assert older.version == newer.version == 2

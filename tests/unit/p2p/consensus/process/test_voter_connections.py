@@ -139,19 +139,6 @@ def test_a_round_trip_is_remembered_until_its_peer_is_removed(network, monkeypat
     run_connected(network, scenario)
 
 
-def test_an_outdated_peer_is_disconnected_for_good_once_an_upgrade_is_finalized(network, monkeypatch):
-    monkeypatch.setattr("p2p.consensus.process.secure_channel.VERSIONS", (1, 3))
-
-    async def scenario(a, b):
-        b.links.enforce_min_schema(2)
-        assert b.links.connected_peers == (A,)
-        b.links.enforce_min_schema(3)
-        await asyncio.sleep(1)
-        assert a.events == b.events == ["connected", "disconnected"]
-
-    run_connected(network, scenario)
-
-
 def test_suppressed_warnings_are_counted_in_the_next_line(caplog):
     async def run():
         links = Voter(A).links

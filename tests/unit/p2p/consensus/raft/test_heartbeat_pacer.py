@@ -58,11 +58,6 @@ def test_a_follower_that_does_not_answer_ends_the_rest():
     assert beats.throttle_heartbeat("c", BEAT, GROUP, 1.0) is None
 
 
-def test_an_older_release_gets_every_heartbeat():
-    beats = connected(old="c")
-    assert cycle(beats, 0.1) == ["b", "c", "d"]
-
-
 def test_a_follower_tells_the_others_and_answers():
     hand = RaftHarness()
     hand.append(1, BASE)

@@ -5,13 +5,11 @@ import random
 import pytest
 
 from managers.log.durable_log import DurableLog
-from managers.state.commands import FinalizeUpgrade, encode
 from p2p.consensus.raft.log_codec import MEMBERSHIP, NO_OP, pack_msgpack
 from p2p.consensus.raft.log_store import FIRST, LAST, RaftStore
 from p2p.consensus.raft.snapshot import RaftSnapshot
 from ringrift_core.errors import RulesError, StorageError
 from tests.sim.consensus.faulty_files import FaultyDisk, FaultyFiles
-from tests.support.builders.cluster_state import StateBuilder
 from tests.unit.p2p.consensus.raft.scripted_peers import entry
 
 
@@ -279,16 +277,3 @@ def test_a_log_with_another_format_or_a_gap_is_refused(change, reason):
     log.close()
     with pytest.raises(StorageError, match=reason):
         opened(disk)
-
-
-def test_a_snapshot_and_an_uncommitted_upgrade_raise_the_required_schema_for_good():
-    disk = FaultyDisk()
-    store = opened(disk)
-    cluster = StateBuilder(schema=2)
-    store.bootstrap_group(1, cluster.machine.dump(cluster.state), ["a"])
-    assert store.required_schema == 2
-    store.add(*entry(4, 1, bytes(16) + encode(cluster.command(FinalizeUpgrade(schema_version=3), "a", 1))))
-    assert store.required_schema == 3
-    store.sync()
-    store.close()
-    assert opened(disk).required_schema == 3

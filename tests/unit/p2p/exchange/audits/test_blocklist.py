@@ -64,14 +64,14 @@ def test_a_withdrawal_survives_a_restart_without_a_quorum_and_is_replicated_once
     assert node.files.audit_failures == {}
 
 
-@pytest.mark.parametrize(("name", "schema"), [(RENTED, 3), ("a", 2)])
-def test_guests_and_old_schemas_do_not_replicate_withdrawals(build_node, name, schema):
-    node = build_node(name, GUEST, schema=schema)
+@pytest.mark.parametrize("name", [RENTED])
+def test_guests_do_not_replicate_withdrawals(build_node, name):
+    node = build_node(name, GUEST)
     before = node.state
     node.withdraw(GUEST)
     assert node.state is before
     node.files.withdrawn.merge({INVITED: GuestWithdrawal(at=1, why="reported")})
-    assert (INVITED in node.files.withdrawn) == (schema == 2)
+    assert INVITED not in node.files.withdrawn
 
 
 def test_only_a_member_that_works_long_after_its_withdrawal_counts_as_restored(build_node):

@@ -7,7 +7,7 @@ import pytest
 from managers.log.disk import FolderInUseError
 from managers.machine.node_folder import NodeFolder
 from managers.state.commands import InitClusterId
-from p2p.auth.node_key import decode_base64url, load_or_create_key
+from p2p.auth.node_key import load_or_create_key
 from p2p.membership.join.bootstrap import NodeContact
 from p2p.membership.join.guest_tokens import VIEW_TOKEN_PREFIX, create_join_token, list_tokens, redeem_join_token
 from p2p.membership.join.stored_membership import CONTACTS_FACT
@@ -58,13 +58,6 @@ def test_what_is_no_whole_token_changes_nothing(tmp_path: Path, change):
     with pytest.raises(RingriftError, match="not a valid token from `ringrift tokens create`"):
         redeem_join_token(tmp_path / "new", change(token))
     assert not (tmp_path / "new").exists()
-
-
-def test_tokens_have_no_expiry_field_while_released_versions_may_use_them():
-    _, token = create_join_token(
-        StateBuilder(schema=1).state.model_copy(update={"cluster_id": ID}), [CONTACT], until=1e9
-    )
-    assert b"expires_at" not in decode_base64url(token.removeprefix("rr1."))
 
 
 def test_only_the_folder_of_a_stopped_guest_takes_a_new_token(tmp_path: Path):

@@ -3,7 +3,6 @@
 import asyncio
 import shutil
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
@@ -19,7 +18,6 @@ from p2p.node.orchestrator import run_node_without_http
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError, StorageError
-from tests.support.builders.cluster_state import StateBuilder
 from tests.support.nodes.scripted_parts import MemoryStore
 from tests.support.system.threadless_loop import threadless
 
@@ -109,17 +107,6 @@ def test_a_damaged_key_ends_the_start_with_what_to_do(tmp_path: Path):
     (tmp_path / "identity" / "node.key").write_bytes(b"x")
     with pytest.raises(StorageError, match="is damaged; restore it from a backup"):
         life(tmp_path)
-
-
-@pytest.mark.parametrize(("members", "schema"), [("", 2), ("a", 1)])
-@threadless
-async def test_only_an_empty_log_is_founded_at_the_newest_schema(members, schema):
-    cluster = StateBuilder(schema=1)
-    for name in members:
-        cluster.join(name)
-    founder = SimpleNamespace(propose=lambda command: asyncio.sleep(0, cluster.do(command)))
-    await stored_membership.load_or_create_cluster_id(cluster, MemoryStore(), founder, None, "c" * 32, schema=2)
-    assert cluster.state.schema_version == schema
 
 
 @threadless

@@ -23,7 +23,6 @@ from p2p.api.peer.liveness import heartbeat_handlers
 from p2p.membership.liveness.heartbeat_sender import (
     BAD_BODY,
     CALL_MAX_S,
-    PATH,
     Clocks,
     HeartbeatResponse,
     HeartbeatSender,
@@ -37,7 +36,7 @@ from tests.support.nodes.scripted_parts import call_later, run_services
 from tests.support.system.threadless_loop import loop_time, threadless
 from tests.support.system.virtual_time import run_virtual
 from tests.support.system.waiting import DEADLINE_S
-from tests.unit.p2p.membership.liveness.released_heartbeats import ReleasedReport, ReleasedResponse
+from tests.unit.p2p.membership.liveness.released_heartbeats import ReleasedReport
 
 GPU = GpuReport(
     index=0,
@@ -270,77 +269,11 @@ def test_a_leader_whose_answer_is_not_true_has_not_answered():
     run(test)
 
 
-def test_a_released_leader_gets_what_it_can_read_and_the_next_one_everything():
-    async def test(cluster: Cluster, heartbeat: HeartbeatSender) -> None:
-        cluster.released = {"v"}
-        await cluster.do(leads("v", 1))
-        await heartbeat.send()
-        await heartbeat.send()
-        assert (cluster.refused, heartbeat.trouble) == (1, ""), "it is asked once whether it reads all"
-        await cluster.do(leads("u", 2))
-        await heartbeat.send()
-        assert [(node, report.gpus) for node, report in cluster.asked] == [("v", None), ("v", None), ("u", GPUS)]
-        assert [report.machine for _, report in cluster.asked] == [None, None, MACHINE]
-        cluster.released = set()
-        await cluster.do(
-            Join(node="v", session=2, cores=1), TakeRole(role=LEADER, node="v", session=2, lease_s=60, term=3)
-        )
-        await heartbeat.send()
-        node, report = cluster.asked[-1]
-        assert (node, report.gpus) == ("v", GPUS), "it has been updated"
-
-    run(test)
-
-
-def test_gauges_go_only_to_a_leader_that_has_said_that_it_reads_them():
-    async def test(cluster: Cluster, heartbeat: HeartbeatSender) -> None:
-        cluster.without_gauges = {"u"}
-        for term, leader in enumerate("vu", start=1):
-            await cluster.do(leads(leader, term))
-            await heartbeat.send()
-            await heartbeat.send()
-        assert [report.jobs[0].word.gauge for _, report in cluster.asked] == [None, MEASURED.gauge, None, None]
-        assert all(report.gpus == GPUS for _, report in cluster.asked), "nothing else is left out for them"
-
-    run(test)
-
-
 def facade_of_leader(mesh: InProcessMesh, is_twin, hear, summary: LeaderSummary) -> StubNode:
     """The leader v as the handler of heartbeats sees it."""
     sightings = SimpleNamespace(twins=SimpleNamespace(record_heartbeat=is_twin))
     membership = SimpleNamespace(sightings=sightings, record_heartbeat=hear, leader_summary=lambda *_: summary)
     return StubNode(mesh, "v", is_leader=True, membership=membership)
-
-
-def test_gauges_go_only_to_nodes_that_ask_for_them():
-    mesh, summary = InProcessMesh(), LeaderSummary(jobs={"j": MEASURED})
-    mesh.join("v", "w")
-    side = facade_of_leader(mesh, lambda *_: False, lambda *_: None, summary)
-    content = NodeReport(session=1, versions=OWN_VERSIONS).model_dump_json().encode()
-
-    async def body() -> list[bytes]:
-        async with (
-            mesh.serving("v", heartbeat_handlers(side, Clocks(lambda: WALL, lambda: 7.0))),
-            mesh.calls("w") as calls,
-        ):
-            paths = ("/cluster/heartbeat", PATH)
-            return [await calls.request("v", "POST", it, content, timeout_s=60.0, bytes_max=4096) for it in paths]
-
-    for_released, for_present = asyncio.run(body())
-    assert ReleasedResponse.model_validate_json(for_released).word.jobs["j"].progress == "step 3 of 9"
-    answer = HeartbeatResponse.model_validate_json(for_present)
-    assert (answer.word, answer.reads_gauges) == (summary, True)
-
-
-def test_a_released_node_reads_the_answer_and_is_read():
-    word = LeaderSummary(
-        silent_s={"c": 1.0}, unfit={"c": "disk"}, jobs={"j": JobProgress(progress="3 games", silent_s=1.0)}
-    )
-    answer = HeartbeatResponse(epoch=1, wall=WALL, known=True, word=word)
-    assert ReleasedResponse.model_validate_json(answer.model_dump_json()).word.jobs["j"].progress == "3 games"
-    versions = {"ringrift": "1", "protocol": 2, "rules": "r", "python": "3.11"}
-    report = ReleasedReport.model_validate({"session": 1, "versions": versions, "jobs": [{"job": "j", "fence": 1}]})
-    assert NodeReport.model_validate_json(report.model_dump_json()).gpus is None
 
 
 def test_a_leader_that_does_not_hear_is_trouble_until_it_does():
