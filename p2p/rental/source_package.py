@@ -72,6 +72,8 @@ def build_archive(files: Mapping[str, Path | str]) -> bytes:
                 is_program = False
             else:
                 content = read_commit(source.parents[1]).encode() if name == COMMIT_FILE else source.read_bytes()
+                if source.suffix == ".sh":
+                    content = content.replace(b"\r\n", b"\n")  # a shell cannot run a script that Windows has saved
                 is_program = source.suffix == ".sh" or bool(source.stat().st_mode & 0o100)  # installers may drop it
             header = tarfile.TarInfo(name)
             header.size = len(content)

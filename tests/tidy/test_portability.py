@@ -5,6 +5,8 @@ check of `sys.platform` is not enough.
 """
 
 import ast
+import shutil
+import subprocess
 from collections.abc import Iterator
 
 import pytest
@@ -86,3 +88,13 @@ def test_this_python_has_the_portable_names():
 )
 def test_the_check_can_fail(source, names):
     assert find_unguarded(source) == names
+
+
+def test_git_for_windows_checks_out_unix_line_ends_and_leaves_nets_alone(tmp_path):
+    files = {"install.sh": b"a\n", "Makefile": b"a\n", "net.pth": b"\0\r\n\n"}
+    shutil.copy(ROOT / ".gitattributes", tmp_path)
+    for name, content in files.items():
+        (tmp_path / name).write_bytes(content)
+    for command in ("init", "add .", "checkout-index --all --prefix=out/"):
+        subprocess.run(["git", "-c", "core.autocrlf=true", *command.split()], cwd=tmp_path, check=True)
+    assert {name: (tmp_path / "out" / name).read_bytes() for name in files} == files

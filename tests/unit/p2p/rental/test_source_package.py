@@ -37,6 +37,12 @@ def test_scripts_and_programs_are_executable_and_all_files_keep_their_content(tm
     assert unpacked == {b"install.sh": 0o755, b"program": 0o755, b"module.py": 0o644}
 
 
+def test_scripts_are_packed_with_unix_line_ends(tmp_path):
+    (tmp_path / "a.sh").write_bytes(b"#!/bin/sh\r\n")
+    with tarfile.open(fileobj=io.BytesIO(source_package.build_archive({"a.sh": tmp_path / "a.sh"}))) as archive:
+        assert archive.extractfile("a.sh").read() == b"#!/bin/sh\n"
+
+
 @pytest.mark.parametrize("foreign_file", ["deploy/notes", "pyproject.toml"])
 def test_an_installed_release_takes_the_installer_from_its_shared_files(tmp_path, monkeypatch, foreign_file):
     for name in (foreign_file, "share/ringrift/LICENSE"):
