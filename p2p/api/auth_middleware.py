@@ -5,8 +5,9 @@
 It checks, in this order: the `Host` header, the route, the page that sent the request, the credential, the permission
 for the route, the body. Each refusal is sent from here and logged once; docs/design/security.md lists them.
 
-A wrong token or signature is refused on every route: it never counts as a missing one. The one exception is a token
-that only the leader can check (`_authenticate_bearer`). Routes that are open to everybody ignore session cookies.
+A wrong token or signature is refused: it never counts as a missing one. The exceptions are a token that only the leader
+can check (`_authenticate_bearer`), and the credentials of a web server in front of the node (`_authenticate`). Routes
+that are open to everybody ignore session cookies.
 """
 
 from collections.abc import Callable, Mapping
@@ -32,6 +33,7 @@ from p2p.auth.token_credentials import (
     AccessGrant,
     Credentials,
     folder_token_path,
+    has_bearer_scheme,
     parse_bearer_token,
 )
 from p2p.transport.client.errors import NO_PATH
@@ -57,10 +59,11 @@ SENDER = web.RequestKey("sender", str)  # the node that signed the request; abse
 PEER = web.RequestKey("peer", ConnectionEndpoints)
 PAGE = web.RequestKey("page", PageOriginKind)  # the page that sent the request
 GRANT = web.RequestKey("grant", AccessGrant)  # what the credential of the request allows; absent without one
+BEARER_HEADER = web.RequestKey("bearer", str)  # the `Authorization` header, if it is meant for this cluster
 SAFE_METHODS = frozenset({"GET", "HEAD"})
 NO_CREDENTIAL = "no_credential"  # refusal code: this request needs a token
 HEALTH_PATHS = frozenset({"/health", "/livez", "/readyz"})
-BODY_S = 10.0  # time limit for receiving a whole request body
+BODY_S = 60.0  # time limit for receiving a whole request body; nginx waits this long for its clients
 CHALLENGE = {"WWW-Authenticate": 'Bearer realm="ringrift"'}
 BODY_ERROR_CODES = {408: "slow_body", 413: "too_large", 415: "encoded_body"}  # other statuses get bad_body
 NEEDS_TOKEN = "authentication required: Authorization: Bearer TOKEN"  # noqa: S105 - a message
@@ -272,17 +275,25 @@ async def _authenticate(
     Raises RequestRefusedError if the credential is wrong.
     """
     envelopes = request.headers.getall(ENVELOPE_HEADER, ())
-    bearers = request.headers.getall("Authorization", ())
+    bearers = list(filter(has_bearer_scheme, request.headers.getall("Authorization", ())))
     if len(envelopes) + len(bearers) > 1:
         raise _refusal_error("several_credentials", 400, "send only one credential")
     if envelopes:
         return await _authenticate_signature(auth, request, route, envelopes[0])
-    if bearers:
-        token = parse_bearer_token(bearers[0])
-        return await _authenticate_bearer(auth, request[PEER], route, token)
 
     cookie_key = session_cookie_name(request)
     cookie = request.cookies.get(cookie_key)
+    if bearers:
+        try:
+            grant = await _authenticate_bearer(auth, request[PEER], route, parse_bearer_token(bearers[0]))
+        except RequestRefusedError:
+            # A web server with single sign-on adds its own token. Ignore it if the request can do without one.
+            if not request[PEER].proxied or (cookie is None and route.principals != EVERYBODY):
+                raise
+        else:
+            request[BEARER_HEADER] = bearers[0]
+            return grant
+
     if cookie is None or route.principals == EVERYBODY:
         return None
     if page is PageOriginKind.FOREIGN:
@@ -353,7 +364,7 @@ def _wrong_token_error() -> RequestRefusedError:
 
 def identify_caller(auth: AuthDependencies, request: web.Request) -> Principal:
     """Return the principal that the caller of an open route would have on protected routes, such as /admin."""
-    has_credential = ENVELOPE_HEADER in request.headers or "Authorization" in request.headers
+    has_credential = ENVELOPE_HEADER in request.headers or BEARER_HEADER in request
     if has_credential or request[PAGE] is PageOriginKind.FOREIGN:
         return request[PRINCIPAL]
 

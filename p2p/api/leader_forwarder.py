@@ -30,7 +30,7 @@ from managers.local_node import LocalNode
 from managers.runtime.cancellation import await_unless_impossible
 from managers.state.printable_line import one_line
 from managers.state.records.members import Member
-from p2p.api.auth_middleware import GRANT, NO_CREDENTIAL, PEER, PRINCIPAL, SAFE_METHODS
+from p2p.api.auth_middleware import BEARER_HEADER, GRANT, NO_CREDENTIAL, PEER, PRINCIPAL, SAFE_METHODS
 from p2p.api.routes import ROUTES
 from p2p.auth.access_tokens import ClusterTokenVerifier
 from p2p.auth.principals import Principal
@@ -147,7 +147,7 @@ class LeaderForwarder:
                 _ForwardedRequest(request, content, auth_header), leader, address
             )
 
-        if status == 401 and "Authorization" not in request.headers:  # the user sent no token that could be wrong
+        if status == 401 and BEARER_HEADER not in request:  # the user sent no token that could be wrong
             reason = f"it does not accept the token of {self._node}" if auth_header else _no_token_message(self._node)
             raise _not_leader_error(leader, reason)
         if status < 400:
@@ -157,9 +157,9 @@ class LeaderForwarder:
     def _build_auth_header(self, request: web.Request) -> Mapping[str, str]:
         """Return the `Authorization` header for the leader.
 
-        This is the user's own header if there is one, and otherwise a token for the same principal, if any.
+        This is the user's own token if there is one, and otherwise a token for the same principal, if any.
         """
-        if (authorization := request.headers.get("Authorization")) is not None:
+        if (authorization := request.get(BEARER_HEADER)) is not None:
             return {"Authorization": authorization}
         grant = request.get(GRANT)
         token = (grant and grant.token) or self._credentials.token_for_principal(request[PRINCIPAL])

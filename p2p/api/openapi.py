@@ -32,13 +32,13 @@ ERROR_SCHEMA: dict[str, object] = {
 }
 
 
-def openapi_json(routes: Sequence[Route] = ROUTES, title: str = TITLE) -> str:
+def openapi_json(routes: Sequence[Route] = ROUTES, title: str = TITLE, url: str | None = None) -> str:
     """Return the OpenAPI description as JSON."""
-    return orjson.dumps(build_openapi(routes, title), option=orjson.OPT_SORT_KEYS).decode()
+    return orjson.dumps(build_openapi(routes, title, url), option=orjson.OPT_SORT_KEYS).decode()
 
 
-def build_openapi(routes: Sequence[Route] = ROUTES, title: str = TITLE) -> dict[str, object]:
-    """Return the OpenAPI description."""
+def build_openapi(routes: Sequence[Route] = ROUTES, title: str = TITLE, url: str | None = None) -> dict[str, object]:
+    """Return the OpenAPI description. Without a `url`, the routes are relative to where the description is served."""
     models = _collect_schema_models(routes)
     inputs: list[tuple[type[BaseModel], JsonSchemaMode]] = [(model, "validation") for model in models]
     _, schemas = models_json_schema(inputs, ref_template=SCHEMAS)
@@ -50,6 +50,7 @@ def build_openapi(routes: Sequence[Route] = ROUTES, title: str = TITLE) -> dict[
     return {
         "openapi": "3.1.0",
         "info": {"title": title, "version": "1"},
+        "servers": [{"url": "." if url is None else url.removesuffix("/")}],
         "paths": paths,
         "components": {
             "schemas": {**schemas.get("$defs", {}), "Error": ERROR_SCHEMA},

@@ -83,14 +83,14 @@ def build_route_defs(handlers: Handlers, routes: Iterable[Route] = ROUTES) -> li
     return definitions
 
 
-def openapi_handlers() -> Handlers:
+def openapi_handlers(public_url: str | None = None) -> Handlers:
     """Return the handler of `/openapi.json`, which describes the route table."""
     document: str | None = None
 
     async def openapi(_request: web.Request) -> web.Response:
         nonlocal document
         if document is None:
-            document = await asyncio.to_thread(openapi_json)
+            document = await asyncio.to_thread(openapi_json, url=public_url)
         return raw_json_response(document)
 
     return {"GET /openapi.json": openapi}

@@ -136,6 +136,11 @@ class Credentials:
         return f"Credentials(admin={self.admin}, cluster={self.cluster})"
 
 
+def has_bearer_scheme(header: str) -> bool:
+    """Whether an `Authorization` header can be meant for us. A web server passes on others, such as its password."""
+    return header.lower().split(maxsplit=1)[:1] == ["bearer"]
+
+
 def parse_bearer_token(header: str) -> str | None:
     """Return the bearer token in an `Authorization` header, or None if it has none."""
     match = BEARER.fullmatch(header.strip(" \t")) if len(header) <= 2 * CHARS_MAX else None

@@ -244,7 +244,7 @@ class NodeHttpServer:
             **pipeline_triggers.file_sync_handlers(node.exchange),
             **build_rental_handlers(node.renting, queries),
             **login_session_handlers(auth, secrets.token_bytes),
-            **openapi_handlers(),
+            **openapi_handlers(auth.public_url),
             **dashboard_file_handlers(),
         }
 

@@ -19,9 +19,9 @@ from p2p.api.route_spec import Route
 from p2p.auth.principals import EVERYBODY, always_valid
 from p2p.auth.private_files import read_private_file
 from p2p.auth.refusal import Refusal
-from p2p.auth.token_credentials import CHARS_MAX, CHARS_MIN, is_well_formed_token, parse_bearer_token
+from p2p.auth.token_credentials import CHARS_MAX, CHARS_MIN, has_bearer_scheme, is_well_formed_token, parse_bearer_token
 from p2p.serve.metrics import ServeMetrics
-from p2p.serve.options import ServeOptions
+from p2p.serve.options import ANY_ORIGIN, ServeOptions
 from p2p.serve.web_game import reject_unsupported_route
 from p2p.transport.request_source import classify_connection, is_loopback, rate_limit_key
 from p2p.transport.server.connection_acceptor import record_connection_auth
@@ -37,7 +37,6 @@ FILE_BYTES_MAX = 1 << 20
 LINE = re.compile(r"([A-Za-z0-9][A-Za-z0-9._-]{0,63})\s+(\S+)")
 CALLERS_MAX = 10_000  # only this many recent callers have their rate tracked
 BURST_S = 2.0  # a caller may burst this many seconds' worth of requests
-ANY_ORIGIN = "*"
 CALLER = web.RequestKey("caller", str)  # the name of the request's token
 PREFLIGHT = {
     "Access-Control-Allow-Methods": "GET, POST",
@@ -191,7 +190,6 @@ class ServeRequestGuard:
 
     def _authenticate_caller(self, request: web.Request) -> str:
         """Return the name of the caller's token, or its address if it needs none. Raises RequestError if refused."""
-        header = request.headers.get("Authorization")
         if self.tokens is None:
             if self._networks and not self._is_from_allowed_network(request):
                 raise RequestError(
@@ -201,9 +199,11 @@ class ServeRequestGuard:
                     code="foreign_network",
                 )
             return rate_limit_key(request.remote or "")
-        if header is None and self._is_from_allowed_network(request):
-            return rate_limit_key(request.remote or "")
-        if header is None:
+
+        header = request.headers.get("Authorization", "")
+        if not has_bearer_scheme(header):
+            if self._is_from_allowed_network(request):
+                return rate_limit_key(request.remote or "")
             raise RequestError(NEEDS_TOKEN, 401, code=NO_CREDENTIAL)
         name = self.tokens.find_caller(parse_bearer_token(header) or "")
         if name is None:

@@ -9,10 +9,10 @@ from pathlib import Path
 
 from yarl import URL
 
-from ringrift_core.config.address_parsing import is_loopback_host, parse_network, split_list
+from ringrift_core.config.address_parsing import is_loopback_host, parse_host, parse_network, split_list
 from ringrift_core.config.environment import ConfigError, cache_dir, format_for_message
 
-ORIGIN = re.compile(r"\*|https?://[^/\s]+")
+ANY_ORIGIN = "*"
 WORKERS_USUAL_MAX = 8  # limit without --workers; the single HTTP process keeps about this many busy
 
 
@@ -29,7 +29,7 @@ class ServeOptions:
     public: bool
     open_max: int  # concurrent requests per caller
     per_s: float | None  # requests per second and caller
-    origins: tuple[str, ...]
+    origins: tuple[str, ...]  # as browsers write them
     tls: tuple[Path, Path] | None  # certificate and key
     probe_port: int | None = None
     cluster_token_file: Path | None = None
@@ -46,12 +46,6 @@ class ServeOptions:
             )
         if re.fullmatch(r"auto|cpu|cuda(:[0-9]+)?", self.device) is None:
             raise ConfigError(f"unknown device {format_for_message(self.device)}; use auto, cpu, cuda or cuda:0")
-        for origin in self.origins:
-            if ORIGIN.fullmatch(origin) is None:
-                raise ConfigError(
-                    f"--allow-origin {format_for_message(origin)} is not a website origin; use a form such as "
-                    "https://example.org"
-                )
         if self.follow and not self.node_urls and (len(self.follow) > 1 or not self._has_folder_or_cache()):
             source = format_for_message(self.follow[0])
             raise ConfigError(f"--follow {source}: use one existing folder, or URLs such as http://gpu-1:8770")
@@ -83,6 +77,28 @@ def parse_networks(values: Iterable[str]) -> tuple[str, ...]:
         except ValueError as error:
             raise ConfigError(f"--allow-network {format_for_message(text)}: {error}") from None
     return tuple(networks)
+
+
+def parse_origins(values: Iterable[str]) -> tuple[str, ...]:
+    """Convert the values of `--allow-origin` to the form that browsers send (RFC 6454, 6.2). Each may list several."""
+    return tuple(_parse_origin(text) for value in values for text in split_list(value) or [value])
+
+
+def _parse_origin(text: str) -> str:
+    if text == ANY_ORIGIN:
+        return text
+    error = ConfigError(
+        f"--allow-origin {format_for_message(text)} is not a website origin; name each site without a path or a "
+        "wildcard, such as https://example.org"
+    )
+    try:
+        url = URL(text)
+        parse_host(url.raw_host or "")
+    except ValueError:
+        raise error from None
+    if url.scheme not in {"http", "https"} or "@" in text or str(url.relative()) not in {"", "/"}:
+        raise error
+    return f"{url.scheme}://{url.host_port_subcomponent}"  # in lower case and Punycode, without a default port
 
 
 def _parse_node_url(text: str) -> URL:

@@ -28,6 +28,7 @@ from p2p.transport.server.refusal_log import RateLimitBucket
 from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.serving.web_game import request_schemas, responses
 from ringrift_core.serving.web_game.difficulty_ladder import EVALUATION_TIER, LADDER, DifficultyTier, TierNet
+from ringrift_core.serving.web_game.request_decoding import decode_request
 from ringrift_core.serving.web_game.request_schemas import BODY_BYTES_MAX, GameState
 from ringrift_core.serving.web_game.worker_protocol import (
     ChooseMove,
@@ -183,7 +184,7 @@ class WebGameApi:
         try:
             # Read through a clone, so that the request does not keep the body in memory during the search.
             content = await read_body(request.clone(client_max_size=bytes_max + 1), UPLOAD_S, bytes_max)
-            return msgspec.json.decode(content, type=schema)
+            return decode_request(content, schema)
         except msgspec.ValidationError as error:
             raise RequestError("the request body has invalid fields", details=(str(error),)) from None
         except msgspec.DecodeError, UnicodeError, RecursionError:

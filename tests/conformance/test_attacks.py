@@ -134,6 +134,8 @@ async def other_scheme(node: GuardedNode) -> RawResponse:
 EVIL = {"Origin": "http://evil.example"}
 CROSS = {"Sec-Fetch-Site": "cross-site"}
 SAME_SITE = {"Sec-Fetch-Site": "same-site"}
+SITE_PASSWORD = {"Authorization": "Basic YTpi"}
+SITE_TOKEN = {"Authorization": f"Bearer {'a' * 900}"}
 HEAD = b"POST /admin/halt HTTP/1.1\r\nHost: localhost:PORT\r\nAuthorization: Bearer " + ADMIN_TOKEN.encode() + b"\r\n"
 CHUNKED = HEAD + b"Transfer-Encoding: chunked\r\n\r\n"
 SLOW_HEADERS = (
@@ -154,8 +156,9 @@ ATTACKS: dict[str, tuple[Attack, int, str]] = {
     "wrong token for an order": (ask("POST", "/admin/halt", bearer_header("x" * 24)), 401, "wrong_token"),
     "token in other letters": (ask("GET", "/status", bearer_header(ADMIN_TOKEN.upper())), 401, "wrong_token"),
     "beginning of the token": (ask("GET", "/status", bearer_header(ADMIN_TOKEN[:-1])), 401, "wrong_token"),
-    "another scheme": (ask("GET", "/status", {"Authorization": "Basic YTpi"}), 401, "wrong_token"),
-    "empty credential": (ask("GET", "/status", {"Authorization": ""}), 401, "wrong_token"),
+    "another scheme": (ask("GET", "/status", FAR, SITE_PASSWORD), 401, "no_credential"),
+    "empty credential": (ask("GET", "/status", {"Authorization": "Bearer"}), 401, "wrong_token"),
+    "only the token of a web server": (ask("GET", "/status", FAR, SITE_TOKEN), 401, "wrong_token"),
     "cluster token for an order": (ask("POST", "/admin/halt", bearer_header(CLUSTER_TOKEN)), 403, "not_allowed"),
     "two credentials": (
         lambda node: node.request("GET", "/status", ADMIN | node.signed_header("GET", "/status")),
@@ -244,7 +247,9 @@ ATTACKS: dict[str, tuple[Attack, int, str]] = {
     "broken chunks, later": (send(CHUNKED, b"zz\r\n"), 408, "slow_body"),
     "broken chunks of a stranger": (send(CHUNKED.replace(b"Bearer a", b"Bearer b"), b"zz\r\n"), 401, "wrong_token"),
     "body broken off": (broken_off, 0, "bad_body"),
-    "long header": (send(b"GET / HTTP/1.1\r\nHost: localhost\r\nX: ", b"y" * 9000, b"\r\n\r\n"), 400, "no_http"),
+    "long header": (
+        send(b"GET / HTTP/1.1\r\nHost: localhost\r\nX: ", b"y" * 70_000, b"\r\n\r\n"), 431, "headers_too_large",
+    ),
     "two lengths": (send(HEAD + b"Content-Length: 1\r\nContent-Length: 2\r\n\r\n{}"), 400, "no_http"),
 }  # fmt: skip
 
@@ -292,6 +297,10 @@ GOOD: dict[str, tuple[Attack, Principal]] = {
     "a worker whose clock is a minute late": (sealed(late_s=59), Principal.WORKER),
     "a voter": (sealed(target="/status?a=b", sender=VOTER), Principal.VOTER),
     "a session": (with_session("POST", "/admin/halt", FAR), Principal.ADMIN),
+    "health with a web server's password": (ask("GET", "/health", FAR, SITE_PASSWORD), Principal.ANYBODY),
+    "health with a web server's token": (ask("GET", "/health", FAR, SITE_TOKEN), Principal.ANYBODY),
+    "a session with a site's password": (with_session("POST", "/admin/halt", FAR, SITE_PASSWORD), Principal.ADMIN),
+    "a session with a site's token": (with_session("POST", "/admin/halt", FAR, SITE_TOKEN), Principal.ADMIN),
     "a session of an observer": (with_session("GET", "/status", FAR, token=CLUSTER_TOKEN), Principal.OBSERVER),
     "deep, but not too deep": (
         ask("GET", "/health", {"X-Nothing": "[" * 100}), Principal.OBSERVER,

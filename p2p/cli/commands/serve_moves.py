@@ -77,7 +77,7 @@ def serve(
     import logging
 
     from p2p.serve.move_server import serve as run
-    from p2p.serve.options import WORKERS_USUAL_MAX, ServeOptions, parse_networks
+    from p2p.serve.options import WORKERS_USUAL_MAX, ServeOptions, parse_networks, parse_origins
     from ringrift_core.config.environment import copy_environment
     from ringrift_core.system.resources import usable_cores
 
@@ -93,7 +93,7 @@ def serve(
         public=public,
         open_max=max_open,
         per_s=max_rate,
-        origins=tuple(origin.rstrip("/").lower() for origin in allow_origin or ()),
+        origins=parse_origins(allow_origin or ()),
         tls=None if tls_cert is None or tls_key is None else (tls_cert, tls_key),
         probe_port=None if probe_port == port else probe_port,
         cluster_token_file=cluster_token_file,

@@ -24,9 +24,13 @@ class ConnectionLimits:
     total: int = 256  # shared slots
     per_site: int = 32  # shared slots of an IPv4 address, or of 64 bits of an IPv6 address
     per_member: int = 16  # reserved slots per member and lane; a member opens up to 6 connections to each address
-    headers_s: float = 20.0  # time limit for a request's headers, counted from the start or from the last byte sent
+    # The time limits are no shorter than the defaults of a web server in front: nginx gives its clients 60 s.
+    headers_s: float = 60.0  # time limit for a request's headers, counted from their start or from the last byte sent
     handshake_s: float = 10.0  # time limit for the TLS handshake
-    reader_s: float = 30.0  # how long a client may read nothing of a response that waits for it
+    reader_s: float = 60.0  # how long a client may read nothing of a response that waits for it
+    # Time between two requests. A proxy must be the one to close, or a request that it is just sending fails. nginx
+    # reuses a connection for 60 s, Traefik for 90 s and Caddy for 120 s.
+    idle_s: float = 130.0
 
 
 @dataclass(slots=True, eq=False)

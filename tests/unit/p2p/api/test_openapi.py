@@ -2,6 +2,7 @@
 
 import json
 from dataclasses import replace
+from urllib.parse import urljoin
 
 import pytest
 from openapi_spec_validator import validate
@@ -64,3 +65,11 @@ def test_routes_without_records_add_no_schemas_and_have_distinct_ids():
         ("get_a_slash", True),
     ]
     assert list(document["components"]["schemas"]) == ["Error"]
+
+
+def test_the_routes_are_relative_to_the_document_so_that_they_keep_the_prefix_of_a_proxy():
+    (server,) = build_openapi([])["servers"]
+    assert urljoin("https://example.org/ringrift/openapi.json", server["url"]) == "https://example.org/ringrift/"
+    assert build_openapi([], url="https://example.org/ringrift/")["servers"] == [
+        {"url": "https://example.org/ringrift"}
+    ]

@@ -10,7 +10,7 @@ from p2p.api.route_spec import GAME_BYTES_MAX
 from p2p.serve import admission
 from p2p.serve.admission import CallerRateLimiter, CallerTokens
 from p2p.serve.move_server import ROUTES
-from p2p.serve.options import ServeOptions, parse_networks
+from p2p.serve.options import ServeOptions, parse_networks, parse_origins
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.config.environment import ConfigError
 from tests.support.nodes.direct_calls import FakeRequest
@@ -85,7 +85,6 @@ def test_the_rate_is_limited_for_each_caller():
         ({"follow": ("http://gpu-1:8770/dashboard",)}, "not the URL of a node"),
         ({"follow": (".", "http://gpu-1:8770")}, "not the URL of a node"),
         ({"follow": ("http://gpu-1:99999",)}, "not the URL of a node"),
-        ({"origins": ("example.org",)}, "not a website"),
         ({"public": True, "networks": ("10.0.0.0/8",)}, "use one of them"),
         ({"device": "gpu"}, "unknown device"),
     ],
@@ -101,6 +100,34 @@ def test_allowed_networks_are_normalized_and_open_a_public_address():
     ServeOptions(**OPTIONS | {"host": "0.0.0.0", "networks": networks})
     with pytest.raises(ConfigError, match=r"--allow-network .*game-server.*CIDR"):
         parse_networks(["game-server"])
+
+
+@pytest.mark.parametrize(
+    ("written", "sent"),
+    [
+        ("HTTPS://Games.Example.org:443/", "https://games.example.org"),
+        ("http://example.org:80", "http://example.org"),
+        ("http://example.org:443", "http://example.org:443"),
+        ("https://bücher.example", "https://xn--bcher-kva.example"),
+        ("http://[0:0::1]:3000", "http://[::1]:3000"),
+        ("https://a.test, 'https://b.test'", "https://a.test https://b.test"),
+        ("*", "*"),
+    ],
+)
+def test_allowed_origins_take_the_form_that_browsers_send(written, sent):
+    assert parse_origins([written]) == tuple(sent.split())
+
+
+@pytest.mark.parametrize(
+    "written",
+    [
+        *("example.org", "https://*.example.org", "https://example.org/game", "https://example.org?a", "https://"),
+        *("https://me@example.org", "https://example.org:99999", "ftp://example.org", "http://127.1", "null", ""),
+    ],
+)
+def test_an_origin_that_could_never_match_is_refused(written):
+    with pytest.raises(ConfigError, match="not a website origin"):
+        parse_origins([written])
 
 
 def test_a_burst_grows_with_the_rate():
@@ -167,6 +194,14 @@ async def test_a_wrong_token_gets_a_challenge(tmp_path):
     for header in (f"Bearer {B}", f"Basic {A}"):
         response = await server.send("GET /players", headers={"Authorization": header})
         assert (response.status, "WWW-Authenticate" in response.headers) == (401, True)
+
+
+@threadless
+async def test_a_password_for_a_web_server_is_not_taken_for_a_token(tmp_path, monkeypatch):
+    server = GuardedServer()
+    server.guard.tokens = tokens(tmp_path, f"bot {A}")
+    monkeypatch.setattr(server.guard, "_is_from_allowed_network", lambda _request: True)
+    assert (await server.send("GET /players", headers={"Authorization": "Basic YTpi"})).status == 200
 
 
 @threadless

@@ -1,6 +1,8 @@
 """The web game's routes: the choice of net, deadlines, null moves and limits on bodies."""
 
 import asyncio
+import json
+import tracemalloc
 from types import SimpleNamespace
 
 import pytest
@@ -92,6 +94,42 @@ async def test_invalid_bodies_are_explained():
     assert "invalid fields" in await game.error(MOVE, {})
     assert "not valid JSON" in await game.error(MOVE, b"{")
     assert "MiB" in await game.error(MOVE, BODY, 413, content_length=BODY_BYTES_MAX + 1)
+
+
+@pytest.mark.parametrize(
+    ("anchor", "item"),
+    [
+        ('"markers": {', '"NUMBER":{"player":1},'),
+        ('"collapsedSpaces": {', '"NUMBER":1,'),
+        ('"moveHistory": [', '{"type":"NUMBER","player":1},'),
+        ('"positions": [', '{"x":NUMBER,"y":0},'),
+    ],
+)
+@threadless
+async def test_an_oversized_field_is_refused_before_its_items_are_built(anchor, item):
+    move = {"type": "process_line", "player": 1, "formedLines": [{"positions": []}]}
+    body = json.dumps({"game_state": STATE | {"moveHistory": []}, "move": move})
+    items = "".join(item.replace("NUMBER", str(number)) for number in range(300_000))
+    content = body.replace(anchor, anchor + items.rstrip(",")).encode()
+    tracemalloc.start()
+    try:
+        await WebGame().error("POST /rules/evaluate_move", content)
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak_bytes < 3 * len(content)
+
+
+@threadless
+async def test_a_long_history_changes_nothing():
+    game = WebGame()
+    state = STATE | {"moveHistory": [{"type": "place_ring", "player": 1, "id": "a" * 3000}] * 1000, "winner": None}
+    await game.json(MOVE, BODY | {"game_state": state | {"history": ["a" * 1000] * 3000}, "seed": 7})
+    long_task = game.workers.task
+    await game.json(
+        MOVE, BODY | {"game_state": state | {"moveHistory": [{"type": "place_ring", "player": 1}] * 1000}, "seed": 7}
+    )
+    assert long_task == game.workers.task
 
 
 @threadless

@@ -9,6 +9,7 @@ import ssl
 import warnings
 from io import BytesIO
 from pathlib import Path
+from types import SimpleNamespace
 from unittest.mock import patch
 
 import pytest
@@ -355,7 +356,8 @@ class FakeTransport(asyncio.Transport):
         super().__init__()
         self.aborted_at = None
         self.refusals = RefusalLog(float)
-        self.protocol = TimeoutProtocol(asyncio.Protocol(), ConnectionLimits(headers_s=20, reader_s=30), self.refusals)
+        limits = ConnectionLimits(headers_s=20, reader_s=30, idle_s=100)
+        self.protocol = TimeoutProtocol(asyncio.Protocol(), limits, self.refusals)
         self.protocol.connection_made(self)
 
     def get_protocol(self):
@@ -372,7 +374,9 @@ class FakeTransport(asyncio.Transport):
         ("", 20, []),
         ("receive", 20, ["slow_headers"]),
         ("receive start", None, []),
-        ("receive start end", 23, []),
+        ("receive start end", 103, []),
+        ("receive start end receive receive", 24, ["slow_headers"]),
+        ("receive start end body", 103, []),  # the rest of a request that was refused
         ("start pause", 32, ["slow_reader"]),
         ("start pause send", 33, ["slow_reader"]),
         ("start pause resume", None, []),
@@ -385,9 +389,11 @@ def test_a_connection_is_closed_when_its_client_makes_no_progress(steps, aborted
         protocol = transport.protocol
         sent_at = [0]
         protocol.sent_s = lambda: sent_at[-1]
+        body = SimpleNamespace(total_bytes=0, is_eof=lambda: "body" not in steps)
         actions = {
             "receive": lambda: protocol.buffer_updated(1),
-            "start": protocol.on_request_start,
+            "body": lambda: protocol.buffer_updated(1),
+            "start": lambda: protocol.on_request_start(body, is_chunked=True),
             "end": protocol.on_request_end,
             "pause": protocol.pause_writing,
             "resume": protocol.resume_writing,
@@ -401,6 +407,48 @@ def test_a_connection_is_closed_when_its_client_makes_no_progress(steps, aborted
         return transport.aborted_at, list(transport.refusals.counts)
 
     assert run_virtual(run()) == (aborted_at, logged)
+
+
+def test_the_time_limits_are_no_shorter_than_those_of_web_servers():
+    limits = ConnectionLimits()
+    assert min(limits.headers_s, limits.reader_s) >= 60  # nginx
+    assert limits.idle_s > 120  # Caddy reuses an idle connection for this long, Traefik and nginx for less
+
+
+@pytest.mark.parametrize(
+    ("target", "headers", "status"),
+    [
+        ("/health", f"Cookie: {'site=' + 'a' * 32_000}\r\n", 200),  # nginx joins the cookies of HTTP/2
+        ("/health", "X-Site: a\r\n" * 900, 200),
+        (f"/health?{'a' * 8000}", "", 200),
+        ("/health", f"X-Site: {'a' * 8000}\r\n" * 9, 431),
+    ],
+    ids=["cookies", "many", "query", "too large"],
+)
+def test_headers_that_nginx_passes_on_are_accepted_but_their_total_is_limited(target, headers, status):
+    async def run():
+        async with guarded_node() as node:
+            head = f"GET {target} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{headers}\r\n"
+            return await node.send(head.encode())
+
+    assert asyncio.run(run()).status == status
+
+
+@pytest.mark.parametrize(
+    ("source", "is_aborted"), [("body", False), ("member's WebSocket", False), ("trailers or pipelined headers", True)]
+)
+def test_only_a_body_or_a_member_may_send_much_during_a_request(source, is_aborted):
+    async def run():
+        transport = FakeTransport()
+        body = SimpleNamespace(total_bytes=0, is_eof=lambda: False)
+        transport.protocol.on_request_start(body, is_chunked=True)
+        record_connection_auth(transport, known=True, is_valid=bool, member="a" if "member" in source else None)
+        for _ in range(100):
+            body.total_bytes += source == "body"
+            transport.protocol.buffer_updated(RECEIVED_BYTES_MAX)
+        return transport.aborted_at is not None
+
+    assert run_virtual(run()) == is_aborted
 
 
 def test_an_admitted_request_marks_its_slot_and_has_a_large_buffer_until_it_ends():
