@@ -358,7 +358,8 @@ class _GameStatusBuilder:
         """
         unsaved_games = sum(metrics.unsaved_games for metrics in playing)
         previous = next((row for row in self._inputs.before if row.game == game), None)
-        if previous is None or not playing or previous.games > counted:
+        is_handing_over = any(member.draining for member in self._inputs.state.members.values())
+        if previous is None or not (playing or is_handing_over) or previous.games > counted:
             return unsaved_games
         previous_total = previous.games + previous.unsaved_games
         return max(unsaved_games, previous_total - counted)

@@ -113,6 +113,7 @@ class PeerManifestCache:
         self._neighbours: Collection[str] = ()  # as of the last pass
         self._unused: dict[str, int] = {}  # passes since each list was last needed
         self._receipts: dict[str, ManifestPage] = {}  # the latest response with receipts, by neighbour
+        self._unreachable = set[str]()  # nodes whose latest poll has failed
         self._slots = asyncio.Semaphore(REQUESTS_MAX)
         self.version = 0  # grows whenever the files or the set of nodes change
 
@@ -159,6 +160,7 @@ class PeerManifestCache:
         self._silent = {node: manifest for node, manifest in self._silent.items() if node not in others}
         while len(self._silent) > SILENT_MAX or _count_files(self._silent.values()) > OWN_NODE_LIMITS.all_max:
             del self._silent[next(iter(self._silent))]
+        self._unreachable &= others
         self._digests = {node: digest for node, digest in self._digests.items() if node in others}
         self._mismatches = {node: counts for node, counts in self._mismatches.items() if node in others}
         self._nodes_by_limits = {
@@ -251,13 +253,16 @@ class PeerManifestCache:
                     if manifest is None:
                         manifest = await self._refetch_with_backoff(node, old_manifest)
             except CallError as error:
-                logger.info("cannot fetch the manifest of %s: %s", node, error)
+                if node not in self._unreachable:  # a node that waits for a file polls several times a second
+                    logger.info("cannot fetch the manifest of %s: %s", node, error)
+                self._unreachable.add(node)
             except TimeoutError:
                 self._backoff[node] = BACKOFF_PASSES
                 logger.warning("%s is too slow to list its files; skipping it temporarily", node)
             except ValidationError:
                 logger.warning("the manifest of %s is invalid", node)
             else:
+                self._unreachable.discard(node)
                 limit = self._file_limit_for_node(node)
                 self._manifests[node] = await asyncio.to_thread(manifest.truncate, limit)
                 self._digests[node] = digest

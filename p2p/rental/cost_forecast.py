@@ -19,6 +19,7 @@ from managers.rental.limits import MINUTE_S, shutdown_reserve_s
 from managers.rental.offer_ranking import FULL_GPU_CORES, MatchedOffer
 from managers.rental.provider import CORES_PER_GPU, MachineOffer, Provider, ProviderError
 from managers.rental.traffic_costs import FREE, GB, TrafficPrice
+from managers.report.learning.durations import scale_cost_to_board_size
 from managers.runtime.clock import SteadyClock
 from managers.state.records.base import StateRecord
 from p2p.auth.token_credentials import SecretToken
@@ -40,6 +41,11 @@ MACHINE_BYTES_S = 500
 NET_READING_CORES = 0.15  # three CPU seconds every traffic_budgets.LEADER_NET_S
 AUDITORS_MIN = 3  # with fewer machines, the owner audits too
 MBIT_BYTES = 125_000
+FIRST_TIER_GPUS = 8  # of a new account at Runpod
+# What the first result takes. Costs are seconds on square8, and the power of the number of cells with which they grow.
+INSTALL_S = 600.0
+FIRST_RUN_CORE_COST = (1800.0, 1.0)  # the selfplay for one training run with a bundled net, on one core
+FIRST_TEST_COST = (1200.0, 2.0)  # that run, its gauntlet and its rating
 
 
 class LeaderLoadEstimate(StateRecord):
@@ -71,6 +77,10 @@ class CostForecast(StateRecord):
     spending_rule: str = ""  # if set, the figures above are for the time in which all games gain
     learning_plan: tuple[str, ...] = ()  # how the first of `games` learns next, with the reasons
     join_route: JoinRoute | None = None  # null: not known
+    first_machines: tuple[str, ...] = ()  # the kinds of the machines that run until a gain; without that rule, of all
+    first_dollars_per_hour: float = 0.0  # their price with traffic
+    first_cores: int = 0
+    first_result_hours: float | None = None  # a rough estimate of the time until the first net is tested and rated
 
 
 async def forecast_at_live_prices(
@@ -115,7 +125,8 @@ async def forecast_at_live_prices(
     if truncated := [request for request, count in listed.items() if vast.OFFERS_MAX <= count < settings.max_nodes]:
         choices += map(_placeholder_max_price_offer, truncated)
         notes.append(f"only the cheapest {vast.OFFERS_MAX} offers were read; assuming your maximum price for the rest")
-    return build_forecast(settings, games, [*_rented_as_offers(settings, costs), *choices], costs.dollars, notes)
+    rented = list(_rented_as_offers(settings, costs))
+    return build_forecast(settings, games, [*rented, *choices], costs.dollars, notes, len(rented))
 
 
 async def _explain_unmatched_entries(
@@ -139,7 +150,12 @@ def _rented_as_offers(settings: RentalSettings, costs: CostReport) -> Iterator[M
 
 
 def build_forecast(
-    settings: RentalSettings, games: int, choices: Sequence[MatchedOffer], spent: float = 0.0, notes: Sequence[str] = ()
+    settings: RentalSettings,
+    games: int,
+    choices: Sequence[MatchedOffer],
+    spent: float = 0.0,
+    notes: Sequence[str] = (),
+    rented_count: int = 0,
 ) -> CostForecast:
     """Forecast the plan for a cluster that trains `games` configurations and has `spent` dollars so far. Pure."""
     plan = settings.plan
@@ -170,7 +186,11 @@ def build_forecast(
     if (wanted := sum(request.max_nodes or 0 for request in plan.machines)) > plan.max_nodes:
         notes = (*notes, f"the entries allow {wanted} machines, but rental.max_nodes is {plan.max_nodes}")
 
-    first_rate = sum(choice.price_with_traffic for choice in selected[:FIRST_MACHINES])
+    if sum(offer.gpus for offer in offers if offer.provider == runpod.NAME) > FIRST_TIER_GPUS:
+        notes = (*notes, f"a new Runpod account may run only {FIRST_TIER_GPUS} GPUs; more need a higher tier")
+
+    first = selected if ledger.gains is None else selected[: max(FIRST_MACHINES, rented_count)]
+    first_rate = sum(choice.price_with_traffic for choice in first)
     checks_s = (len(offers) - 1) // settings.nodes_per_check * settings.check_seconds
     return CostForecast(
         machines=len(offers),
@@ -184,7 +204,26 @@ def build_forecast(
         owner=estimate_leader_load(len(offers), games),
         notes=tuple(notes),
         spending_rule="" if ledger.gains is None else describe_spending_rule(remaining, first_rate),
+        first_machines=tuple(f"{_describe_hardware(choice.offer)} at {choice.offer.provider}" for choice in first),
+        first_dollars_per_hour=first_rate,
+        first_cores=sum(choice.useful_cores for choice in first),
     )
+
+
+def estimate_first_result_hours(games: Sequence[str], cores: int) -> float | None:
+    """Estimate when the cheapest game has its first verdict, if all games share the cores of the first machines."""
+    if not games or not cores:
+        return None
+    selfplay_s = min(scale_cost_to_board_size(game, FIRST_RUN_CORE_COST) for game in games) * len(games) / cores
+    test_s = min(scale_cost_to_board_size(game, FIRST_TEST_COST) for game in games)
+    return (INSTALL_S + selfplay_s + test_s) / HOUR_S
+
+
+def _describe_hardware(offer: MachineOffer) -> str:
+    if not offer.gpus:
+        return "no GPU"
+    gpu = offer.gpu or "any GPU"
+    return gpu if offer.gpus == 1 else f"{offer.gpus}x {gpu}"
 
 
 def estimate_leader_load(machines: int, games: int) -> LeaderLoadEstimate:

@@ -29,6 +29,7 @@ def coerce_entry(entry: ConfigEntry, setting: SettingInfo) -> ConfigEntry:
     if entry.value is None and setting.default == "[]":
         return replace(entry, value=())
     coerced = input_coercion.coerce_value(entry.value, setting.schema, setting.path)
+    _reject_empty_fields(entry, coerced, setting)
     if coerced in setting.choices or (setting.choices and not setting.types):
         return replace(entry, value=coerced)
     if "string" in setting.types:
@@ -45,6 +46,18 @@ def coerce_entry(entry: ConfigEntry, setting: SettingInfo) -> ConfigEntry:
     if value is None:
         value = _parse_quoted_scalar(written, entry) if is_text else entry.value
     return replace(entry, value=input_coercion.coerce_value(value, setting.schema, setting.path))
+
+
+def _reject_empty_fields(entry: ConfigEntry, coerced: object, setting: SettingInfo) -> None:
+    """Refuse a forgotten value in an entry of a list, such as a price limit. Its default would apply unnoticed."""
+    if not isinstance(entry.value, tuple) or not isinstance(coerced, tuple):
+        return
+    for item, coerced_item in zip(entry.value, coerced, strict=True):
+        if isinstance(item, dict) and (empty_fields := item.keys() - coerced_item.keys()):
+            raise ConfigError(
+                f"{entry.source}: an entry of {setting.path} has no value for {min(empty_fields)}; add one, or remove "
+                "the field"
+            )
 
 
 def _reject_unquoted_string(entry: ConfigEntry, setting: SettingInfo) -> None:

@@ -12,7 +12,7 @@ from managers.state.records.ladder_ratings import LadderRating, RatingLink, Rati
 from managers.state.records.learners import Learner
 from ringrift_core.evaluation.elo_conversion import win_rate_to_elo
 from ringrift_core.evaluation.ratings.gain_verdict import Outcome
-from ringrift_core.evaluation.ratings.gains import clear_margin, judge_gain
+from ringrift_core.evaluation.ratings.gains import GAIN_MIN_ELO, clear_margin, judge_gain
 from ringrift_core.game.config_key import ConfigKey
 
 GATE_ERROR_ELO = 100.0  # about two standard errors of a gauntlet's shortest match against the champion
@@ -33,16 +33,16 @@ def with_valid_ratings(state: ClusterState) -> ClusterState:
 
 @cache_until_nets_change
 def _select_plausible_ratings(learner: Learner) -> dict[str, LadderRating]:
-    """Leave out a net's first rating if it shows a loss, or far more gain than the gate saw."""
+    """Leave out a net's first rating if it shows a loss, a gain where the gate saw none, or far more than it saw."""
     players = ConfigKey.parse(learner.game).players
     ratings = dict(learner.ladder_ratings)
     earlier = None  # the latest rating of a champion from which only gauntlets lead to this one
-    gain_max_elo = GATE_ERROR_ELO
+    gate_elo = 0.0  # the gain since then, by those gauntlets
     for reign in learner.reigns:
         if reign.kind != "gate":
             earlier = None
         share = learner.nets[reign.sha256].champion_share if reign.sha256 in learner.nets else None
-        gain_max_elo += win_rate_to_elo(share, players) if share is not None and 0 < share < 1 else inf
+        gate_elo += win_rate_to_elo(share, players) if share is not None and 0 < share < 1 else inf
 
         rating = ratings.get(reign.sha256)
         if rating is None:
@@ -50,11 +50,12 @@ def _select_plausible_ratings(learner: Learner) -> dict[str, LadderRating]:
         if earlier is not None and rating.is_first:
             verdict = judge_gain(earlier, rating, players)
             gain_min_elo = verdict.change.elo - clear_margin(verdict.change)
-            if verdict.outcome is Outcome.LOSS or gain_min_elo > gain_max_elo:
+            is_unproven = verdict.is_gain and gate_elo < GAIN_MIN_ELO  # only the gate's games are verified
+            if verdict.outcome is Outcome.LOSS or is_unproven or gain_min_elo > gate_elo + GATE_ERROR_ELO:
                 del ratings[reign.sha256]
                 continue
         earlier = rating
-        gain_max_elo = GATE_ERROR_ELO
+        gate_elo = 0.0
     return ratings
 
 

@@ -21,14 +21,12 @@ REPORTS_PER_POLL = 4  # further machines are destroyed without a report, since r
 def choose_machines_to_report(ledger: Ledger, ending: Sequence[Rental], cluster: ClusterView) -> list[Rental]:
     """Choose the `ending` machines whose output is read before they are destroyed: those that did not work."""
     cause = None if ledger.end is None else ledger.end.cause
-    if ledger.end_all_at or ledger.is_exhausted or cause is RentalEndCause.TRIAL_FINISHED:
-        return []
+    if ledger.end_all_at or ledger.is_exhausted or cause not in {None, RentalEndCause.PROOF_FAILED}:
+        return []  # a machine that is still starting when renting ends has not failed
 
     def has_failed(rental: Rental) -> bool:
         node = cluster.nodes.get(rental.node_name)
-        if node is None or not node.is_heard or cause is RentalEndCause.PROOF_FAILED:
-            return True
-        return cause is None and not rental.games
+        return node is None or not node.is_heard or not rental.games or cause is RentalEndCause.PROOF_FAILED
 
     failed = [rental for rental in ending if not rental.called_at and rental.why != EXPIRED and has_failed(rental)]
     return failed[:REPORTS_PER_POLL]

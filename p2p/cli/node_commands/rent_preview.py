@@ -5,7 +5,9 @@ The dry run and the real command print the same preview. Building it changes nei
 
 import asyncio
 import json
+import shutil
 import socket
+import sys
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 
@@ -38,7 +40,8 @@ from p2p.rental.cluster_access import (
     is_non_voter,
     select_known_addresses,
 )
-from p2p.rental.cost_forecast import OFFERS_S, forecast_at_live_prices
+from p2p.rental.cost_forecast import OFFERS_S, estimate_first_result_hours, forecast_at_live_prices
+from p2p.rental.providers import vast
 from p2p.rental.providers.api_keys import API_KEY_VARIABLES, read_api_keys
 from p2p.rental.providers.provider_factory import open_provider_client
 from p2p.rental.source_package import build_source_package
@@ -51,6 +54,7 @@ from ringrift_core.errors import RingriftError, StorageError
 
 EMPTY_LEDGER = Ledger(cluster="0" * 8, node="preview")
 ALL_INTERFACES = "0.0.0.0"  # noqa: S104 - other machines join from outside
+TWO_FACTOR_ADVICE = "; if the key is right, create a new one in a session with two-factor login"
 HALTED = "the cluster is halted; run `ringrift loop --resume`"
 
 
@@ -73,6 +77,8 @@ def print_preview(preview: RentPreview, *, dry_run: bool, as_json: bool) -> None
     keys = read_api_keys(copy_environment())
     games = preview.games
     has_user_entries = bool(preview.loaded.settings.rental.machines)
+    if sys.stderr.isatty():
+        typer.echo("reading the providers' offers and checking your accounts", err=True)
     forecasting = forecast_at_live_prices(
         preview.rental, len(games.active), keys, preview.costs, explain_each_entry=has_user_entries
     )
@@ -94,12 +100,13 @@ def print_preview(preview: RentPreview, *, dry_run: bool, as_json: bool) -> None
     }
     findings["other_machines"] = tuple(other_machines)
     findings["learning_plan"] = games.first_plan if dry_run else ()
+    findings["first_result_hours"] = estimate_first_result_hours(games.active, forecast.first_cores)
     findings["join_route"] = preview.costs.join_route
     forecast = forecast.model_copy(update=findings)
     if dry_run and as_json:
         typer.echo(forecast.model_dump_json())
     else:
-        typer.echo("\n".join(format_forecast(forecast)), err=not dry_run)
+        typer.echo("\n".join(format_forecast(forecast, shutil.get_terminal_size().columns)), err=not dry_run)
     if blockers and preview.is_new_budget and not dry_run:
         raise RingriftError("nothing was ordered; fix what is blocking the rental, then run the command again")
 
@@ -116,7 +123,8 @@ async def _check_accounts(preview: RentPreview, keys: Mapping[str, SecretToken])
             async with account as provider, asyncio.timeout(OFFERS_S):
                 machines = await provider.list_machines()
         except ProviderError as error:
-            errors.append(f"cannot list your machines at {name} ({error}); check {API_KEY_VARIABLES[name]}")
+            advice = f"check {API_KEY_VARIABLES[name]}{TWO_FACTOR_ADVICE if name == vast.NAME else ''}"
+            errors.append(f"cannot list your machines at {name} ({error}); {advice}")
         except TimeoutError:  # a long list takes minutes, so this does not show that the account is unusable
             typer.echo(f"warning: could not check your account at {name} within {OFFERS_S:g} s", err=True)
         else:
@@ -322,8 +330,6 @@ def _print_plan_notes(loaded: LoadedSettings, plan: RentalPlan, dollars: float |
     values = plan_edits.describe_plan_values(plan, omitted_names)
     if omitted_names and dollars is None:
         typer.echo(f"note: keeping {values}, which the file does not mention", err=True)
-    elif omitted_names:
-        typer.echo(f"note: using {values}", err=True)
 
 
 def _find_missing_key(plan: RentalPlan, providers_with_key: Collection[str]) -> Iterator[str]:

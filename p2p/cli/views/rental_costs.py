@@ -1,22 +1,27 @@
 """Renders the costs of rented machines for a terminal."""
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from math import ceil
+from textwrap import TextWrapper
 from typing import TYPE_CHECKING
 
 from rich.console import Group, RenderableType
 from rich.text import Text
 
 from managers.rental.cost_report import CostReport, JoinRoute, explain_rental_end
+from managers.rental.gain_tracking import FIRST_GAIN_H, NEXT_GAIN_H
 from managers.runtime.redaction import make_printable
 from managers.state.printable_line import one_line
 from p2p.cli.views.responsive_table import TerminalTable
 from p2p.rental.proof.trial_report import describe_failure_report
+from ringrift_core.game.config_key import CONFIG_KEYS
 
 if TYPE_CHECKING:
     from p2p.rental.cost_forecast import CostForecast
+
+LABEL_WIDTH = 11
 
 
 def render_costs(costs: CostReport) -> RenderableType:
@@ -86,51 +91,73 @@ def format_other_machines(names: Sequence[str]) -> str:
     )
 
 
-def format_forecast(forecast: "CostForecast") -> list[str]:
-    """Return the expected machines, cost, duration and load."""
-    owner = forecast.owner
-    notes = [f"note:      {one_line(note)}" for note in forecast.notes]
-    if forecast.other_machines:
-        notes.append(f"warning:   {format_other_machines(forecast.other_machines)}")
-    notes += [f"blocked:   {one_line(blocker)}" for blocker in forecast.blockers]
+def format_forecast(forecast: "CostForecast", width: int = 80) -> list[str]:
+    """Return what will happen, followed by notes and blockers, as lines of at most `width` characters."""
+    rows = list(_describe_rental(forecast)) if forecast.machines else [("machines", "none will be rented now")]
+    if forecast.games:
+        has_all_games = len(forecast.games) == len(CONFIG_KEYS)
+        rows.append(("games", f"all {len(CONFIG_KEYS)}" if has_all_games else ", ".join(forecast.games)))
+    if forecast.join_route is not None and (access := _describe_join_route(forecast.join_route)):
+        rows.append(("access", access))
     if forecast.games_from_scratch:
         scratch = f"training starts from scratch for {', '.join(forecast.games_from_scratch)}"
-        notes.insert(0, f"note:      {scratch}; to continue from the bundled nets, set selfplay.bootstrap to expert")
-    if forecast.learning_plan:
-        plan_lines = [f"           {one_line(line)}" for line in forecast.learning_plan]
-        notes = [f"plan:      for {forecast.games[0]}", *plan_lines, *notes]
-    if forecast.join_route is not None and (access := _describe_join_route(forecast.join_route)):
-        notes.insert(0, f"access:    {access}")
-    if forecast.games:
-        notes.insert(0, f"games:     {', '.join(forecast.games)}")
-    if not forecast.machines:
-        return ["machines:  none will be rented now", *notes]
-    condition = ", but none while renting is blocked" if forecast.blockers else ""
-    duration = "nothing is rented until rental.budget_dollars is set"
-    if forecast.hours is not None:
-        duration = (
-            f"about {forecast.hours:.1f} hours, for {forecast.dollars:.2f} of the {forecast.remaining_dollars:.2f} "
-            "dollars left in the budget"
-        )
-    if forecast.spending_rule:
-        duration += ", from the first gain and while gains continue"
-        notes.insert(0, f"spending:  {one_line(forecast.spending_rule)}")
+        rows.append(("note", f"{scratch}; to continue from the bundled nets, set selfplay.bootstrap to expert"))
+    rows += [("note", note) for note in forecast.notes]
+    if forecast.other_machines:
+        rows.append(("warning", format_other_machines(forecast.other_machines)))
+    rows += [("blocked", blocker) for blocker in forecast.blockers]
+
+    wrapper = TextWrapper(width, subsequent_indent=" " * LABEL_WIDTH, break_long_words=False, break_on_hyphens=False)
     return [
-        f"machines:  {forecast.machines} of at most {forecast.max_nodes}, ordered in about "
-        f"{ceil(forecast.ordering_minutes)} min{condition}",
-        f"cost:      {forecast.dollars_per_hour:.2f} dollars per hour, plus about "
-        f"{forecast.traffic_dollars_per_hour:.2f} for traffic",
-        f"duration:  {duration}",
-        f"your node: up to about {owner.cores:.1f} cores, {owner.download_mbit_per_s:.1f} Mbit/s down "
-        f"({owner.download_gb_per_hour:.1f} GB per hour) and {owner.upload_mbit_per_s:.1f} Mbit/s up, besides its "
-        "own jobs",
-        *notes,
+        line for label, text in rows for line in wrapper.wrap(f"{label + ':':<{LABEL_WIDTH}}{make_printable(text)}")
     ]
+
+
+def _describe_rental(forecast: "CostForecast") -> Iterator[tuple[str, str]]:
+    """Yield the labels and texts for the machines, their cost, the first result, the end and the owner's load."""
+    kinds = Counter(forecast.first_machines)
+    machines = ", ".join(f"{count} with {kind}" for kind, count in kinds.items())
+    cost = f"{forecast.first_dollars_per_hour:.2f} dollars per hour with traffic"
+    if forecast.machines > len(forecast.first_machines):
+        machines += f"; up to {forecast.machines} after a gain in strength"
+        cost += f"; up to {forecast.dollars_per_hour + forecast.traffic_dollars_per_hour:.2f} after a gain"
+    elif forecast.ordering_minutes > 1:
+        machines += f", ordered in about {ceil(forecast.ordering_minutes)} min"
+    if forecast.blockers:
+        machines += ", but none while renting is blocked"
+    yield "machines", machines
+    yield "cost", cost
+
+    if forecast.first_result_hours is not None:
+        yield "result", f"the first is expected in roughly {forecast.first_result_hours:.1f} hours"
+    yield "ends", _describe_end(forecast)
+    owner = forecast.owner
+    load = (
+        f"up to {owner.cores:.1f} cores besides its own jobs, {owner.download_mbit_per_s:.1f} Mbit/s down "
+        f"({owner.download_gb_per_hour:.1f} GB per hour) and {owner.upload_mbit_per_s:.1f} Mbit/s up"
+    )
+    yield "your node", load
+
+
+def _describe_end(forecast: "CostForecast") -> str:
+    if forecast.hours is None:
+        return "nothing is rented until rental.budget_dollars is set"
+    at_budget = (
+        f"after about {forecast.hours:.1f} hours, for {forecast.dollars:.2f} of the {forecast.remaining_dollars:.2f} "
+        "dollars left in the budget"
+    )
+    dollars_without_gain = FIRST_GAIN_H * forecast.first_dollars_per_hour
+    if not forecast.spending_rule or forecast.dollars <= dollars_without_gain:
+        return at_budget
+    return (
+        f"after {FIRST_GAIN_H} hours and {dollars_without_gain:.2f} dollars if no game gains, "
+        f"and {NEXT_GAIN_H} hours after the last gain; if gains continue, {at_budget}"
+    )
 
 
 def _describe_join_route(route: JoinRoute) -> str:
     if route.uses_tunnels:
-        return "your node calls the machines over SSH, so it needs no public address or open port"
+        return "your node calls the machines over SSH, so it needs no open port"
     if not route.addresses:
         return ""
     return f"the machines call {one_line(' or '.join(route.addresses))}, which must be open to the internet"

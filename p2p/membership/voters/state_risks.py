@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence, Set
 
 from managers.deciders.audit.implausible_records import find_implausible_records
 from managers.deciders.voter_policy import current_leader
-from managers.runtime.condition import Condition, ConditionType
+from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.cluster_state import ClusterState
 from managers.state.records.learners import COUNTED_MAX
 from managers.state.records.members import MEMBERS_MAX, Member, member_removal_advice
@@ -33,13 +33,15 @@ def find_state_risks(state: ClusterState, node: str, copies: Set[str], peers: Se
 
 
 def _unreplicated_state_warning(state: ClusterState, node: str, peers: Sequence[str]) -> Condition:
-    remedy = "start a node on another machine, or update the other nodes, so that each keeps a copy of the state"
+    remedy = "start a node on another machine, so that it keeps a copy of the state"
+    severity = Severity.WARNING
     if len(state.members) == 1:
         remedy = f"start the node at {peers[0]} too, and let it join"
     elif all(member.is_guest for member in state.members.values() if member.node != node):
         remedy = "rented and invited machines keep no copy, so save your results with `ringrift backup`"
+        severity = Severity.INFO  # one own machine with rented ones is the recommended setup
     text = f"the cluster state is stored only on {node}"
-    return Condition(type=ConditionType.STATE_NOT_REPLICATED, message=text, remedy=remedy)
+    return Condition(type=ConditionType.STATE_NOT_REPLICATED, severity=severity, message=text, remedy=remedy)
 
 
 def _spot_voter_warnings(voters: Sequence[Member]) -> Iterator[Condition]:

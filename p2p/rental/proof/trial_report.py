@@ -1,6 +1,7 @@
 """Presents a rental to people: its machines and the steps of its proof, and the report of `rent --trial`."""
 
 import platform
+import re
 from collections.abc import Callable, Iterable
 
 from managers.rental.cost_report import CostReport, MachineCosts, explain_rental_end
@@ -21,11 +22,12 @@ PHASE_TEXTS = {
 
 
 class ProofProgress:
-    """Shows each new phase of a machine, each failure and each step's result once, and why a trial is waiting."""
+    """Shows each new phase of a machine, each failure and each step's result once, and each new reason to wait."""
 
     def __init__(self, show: Callable[[str], None]) -> None:
         self._show = show
         self._shown_lines = list[str]()
+        self._wait_reason = ""
         self._phases = dict[str, RentalPhase]()
         self._reported_machines = set[str]()
 
@@ -37,12 +39,20 @@ class ProofProgress:
             for provider, proof in costs.proofs.items()
             for result in proof.results
         ]
-        if costs.is_trial and costs.waits and not costs.machines and not is_trial_over(costs):
-            lines.append(f"no machine is rented yet: {costs.waits}")
         for line in lines:
             if line not in self._shown_lines:
                 self._show(make_printable(line))
         self._shown_lines = lines
+        self._show_wait(costs)
+
+    def _show_wait(self, costs: CostReport) -> None:
+        if not costs.waits or explain_rental_end(costs) is not None:
+            return
+        reason = re.sub(r"[\d.]+", "", costs.waits)  # a countdown is no new reason
+        if reason != self._wait_reason:
+            self._wait_reason = reason
+            status = "not renting more machines" if costs.machines else "no machine is rented yet"
+            self._show(make_printable(f"{status}: {costs.waits}"))
 
     def _show_machines(self, costs: CostReport) -> None:
         phases = {machine.name: machine.phase for machine in costs.machines}
@@ -108,7 +118,8 @@ def describe_failure_report(report: FailureReport, output_lines: int) -> list[st
 def _describe_phase(machine: MachineCosts) -> str:
     text = f"machine {machine.name} {PHASE_TEXTS[machine.phase]}"
     if machine.phase is RentalPhase.STARTING:
-        return f"{text} at {machine.provider} ({machine.kind}; {machine.dollars_per_hour:.2f} dollars per hour)"
+        offer = f"{machine.kind}; {machine.dollars_per_hour:.2f} dollars per hour"
+        return f"{text} at {machine.provider} ({offer}); installing RingRift takes some minutes"
     return f"{text}: {machine.why}" if machine.why else text
 
 

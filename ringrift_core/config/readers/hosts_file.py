@@ -28,7 +28,7 @@ RENAMED = {"tailscale_ip": "address", "host": "ssh_host", "port": "ssh_port", "u
 ORIGINAL_FIELDS = frozenset({*RENAMED, "role"})
 ADDRESS_FIELDS = frozenset({"ssh_host", "host", "tailscale_ip"})
 # Boolean fields, each with the value that disables a machine.
-OFF_SWITCHES = {"enabled": False, "p2p_enabled": False, "disabled": True}
+OFF_SWITCHES = {"enabled": False, "active": False, "p2p_enabled": False, "disabled": True}
 DISABLED = "disabled"
 OFF_STATUSES = frozenset({DISABLED, "archived", "offline", "proxy_only", "retired", "stopped", "terminated"})
 COMMENT_FIELDS = frozenset({"comment", "description", "note", "notes"})
@@ -170,6 +170,8 @@ def _read_status(name: str, entries: dict[str, ConfigEntry]) -> str:
             is_off |= value == off_value
 
     entry = entries.get("status")
+    if entry is not None and entry.value is None and not entry.written:  # unlike `null`, it may have been forgotten
+        raise ConfigError(f"{entry.source}: {HOSTS}.{name}.status is empty; use {READY} or offline")
     if entry is not None and entry.value is not None:
         if entry.value is False:  # `status: off`
             return DISABLED

@@ -14,6 +14,7 @@ from ringrift_core.evaluation.ratings.gain_verdict import EloChange, Outcome, Ve
 # A night rates dozens of champions. By chance, one in 740 lies this many standard errors above an equal net.
 CLEAR_STANDARD_ERRORS = 3.0
 GAIN_MIN_ELO = 25.0  # a smaller gain is not worth reporting or paying for
+STRANGER_MARGIN_MAX = 2 * GAIN_MIN_ELO  # strangers that measure this precisely decide by their estimate
 STRANGER_SHARE_MIN = 0.05  # strangers that win less against both nets cannot tell them apart
 
 
@@ -42,7 +43,7 @@ def judge_gain(then: NetStrength, now: NetStrength, players: int) -> Verdict:
     stranger_change = _compare_strangers(before, after)
     if stranger_change.elo - stranger_change.margin > 0:
         outcome = Outcome.CONFIRMED
-    elif stranger_change.elo + stranger_change.margin < GAIN_MIN_ELO:
+    elif _is_gain_ruled_out(stranger_change):
         outcome = Outcome.CONTRADICTED
     else:
         outcome = Outcome.UNCONFIRMED
@@ -53,6 +54,12 @@ def judge_gain(then: NetStrength, now: NetStrength, players: int) -> Verdict:
         stranger_change=stranger_change,
         are_strangers_too_weak=outcome is Outcome.UNCONFIRMED and max(before.share, after.share) < STRANGER_SHARE_MIN,
     )
+
+
+def _is_gain_ruled_out(stranger_change: EloChange) -> bool:
+    """Whether strangers see too small a gain. An imprecise result has the benefit of the doubt."""
+    doubt = 0.0 if stranger_change.margin <= STRANGER_MARGIN_MAX else stranger_change.margin
+    return stranger_change.elo + doubt < GAIN_MIN_ELO
 
 
 def _compare_matches(then: NetStrength, now: NetStrength) -> EloChange:

@@ -29,7 +29,7 @@ async def rent_and_end(folder: Path) -> None:
             await owner.until(lambda costs: joined(costs) == 2)
             assert len(cloud.market.existing()) == 2
             log = owner.folder.with_suffix(".log").read_text()
-            assert log.startswith("machines:  2 of at most 2")
+            assert log.startswith("machines:  2 with RTX 4090 at runpod")
             assert "machine awake" in log
             guest = [*PROGRAM, "rent", "--data-dir", str(folder / cloud.market.existing()[0].order.name)]
             refused = await asyncio.to_thread(subprocess.run, guest, capture_output=True, text=True, timeout=DEADLINE_S)

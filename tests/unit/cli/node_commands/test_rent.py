@@ -66,6 +66,7 @@ def rent(tmp_path, monkeypatch):
     monkeypatch.setattr("p2p.cli.node_commands.rent.run_machine_renter_node", command.record_start)
     monkeypatch.setenv("VAST_API_KEY", KEY)
     monkeypatch.delenv("RUNPOD_API_KEY", raising=False)
+    monkeypatch.setenv("COLUMNS", "500")
     return command
 
 
@@ -134,7 +135,7 @@ def test_a_running_node_takes_the_budget_only_if_machines_can_join(rent, monkeyp
     assert refused.returncode == 2
     assert "could reach" in refused.stderr
     assert len(games) == 12
-    assert f"games:     {', '.join(games)}\n" in accepted.stderr
+    assert "games:     all 12\n" in accepted.stderr
     assert json.loads(accepted.stdout)["plan"]["budget_dollars"] == 50
 
 

@@ -48,6 +48,7 @@ def rent(cli, stub, starts, monkeypatch):
     stub(f"{PREVIEW}.build_source_package")
     stub(f"{PREVIEW}.explain_low_memory")
     monkeypatch.setenv("VAST_API_KEY", KEY)
+    monkeypatch.setenv("COLUMNS", "500")
 
     def run(options="", settings=(), code=0):
         write_file(Path("plan.yaml"), json.dumps(LOOPBACK | dict(settings)))
@@ -86,7 +87,7 @@ def test_a_budget_is_added_to_past_spending_and_replaces_that_of_the_file(rent, 
     assert body.pop("request_id")
     assert body == {"max_nodes": 3, "allow_dollars": 50}
     assert result.stdout.startswith("4.50 of")
-    for note in ("is ignored", "note: using ", "--advertise is not applied", "after 7 minutes", "keeps renting"):
+    for note in ("is ignored", "--advertise is not applied", "after 7 minutes", "keeps renting"):
         assert note in result.stderr
 
 
@@ -137,7 +138,7 @@ def test_a_trial_shows_its_progress_and_its_report(rent, running, clock):
     result = rent("--trial --budget 5 --data-dir new")
     assert running.bodies["/admin/budget"].items() >= {"allow_dollars": 5, "trial": True}.items()
     assert result.stdout == Path("new/rental-trial.txt").read_text() + "\n"
-    for note in ("upper limit", "of at most 2", "even if you leave", "rented yet: no offers", "rental-trial.txt"):
+    for note in ("upper limit", "machines:  1 with", "even if you leave", "rented yet: no offers", "rental-trial.txt"):
         assert note in result.stderr
     assert clock.slept_s == 2 * POLL_S
 
@@ -227,10 +228,23 @@ def test_a_new_budget_chooses_machines_only_where_the_node_has_a_key(rent, runni
     assert json.loads(result.stdout)["dollars"] == 4.5
 
 
-def test_the_preview_prints_the_spending_rule_with_its_amounts(rent):
-    assert "Then 5.00 dollars per hour" in " ".join(rent("--budget 50 --dry-run").stdout.split())
-    assert "spending:" not in rent("--budget 50 --dry-run", {"rental.follow_gains": False}).stdout
+def test_the_preview_fits_a_small_terminal_and_leads_with_what_happens_first(rent, stub, monkeypatch):
+    account = nullcontext(Account(Market([Host(f"h{number}", 0.4) for number in range(20)], lambda: 1e9)))
+    stub("p2p.rental.cost_forecast.open_provider_client", account)
+    monkeypatch.setenv("COLUMNS", "80")
+    result = rent("--budget 50 --dry-run")
+    lines = (result.stderr + result.stdout).splitlines()
+    assert len(lines) <= 20
+    assert max(map(len, lines)) <= 80
+    assert lines[0].startswith("machines:  2 with RTX 4090 at vast; up to ")
+    assert [line.partition(":")[0] for line in lines[1:4]] == ["cost", "result", "ends"]
 
 
-def test_a_dry_run_prints_the_plan_for_the_bundled_net(rent):
-    assert "simulations: 64 (a trained net" in " ".join(rent("--budget 50 --dry-run").stdout.split())
+def test_a_dry_run_has_the_plan_for_the_bundled_net_in_json(rent):
+    assert "simulations: 64 (a trained net" in " ".join(read_forecast(rent).learning_plan)
+
+
+@pytest.mark.parametrize("field", ["gpu", "max_dollars_per_hour"])
+def test_a_forgotten_value_in_an_entry_is_refused(rent, field):
+    entry = {"provider": "vast", field: None}
+    assert f"no value for {field}" in rent("--budget 50", {"rental.machines": [entry]}, code=2).stderr

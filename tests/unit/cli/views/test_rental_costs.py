@@ -41,9 +41,9 @@ def test_machines_and_their_kinds_are_listed_with_their_costs():
 def test_a_forecast_says_if_its_machines_will_not_be_ordered():
     forecast = CostForecast(
         machines=2, max_nodes=4, ordering_minutes=0.5, dollars_per_hour=1, traffic_dollars_per_hour=0,
-        remaining_dollars=0, dollars=0, hours=None, notes=(), blockers=("no key",),
+        remaining_dollars=0, dollars=0, hours=None, notes=(), blockers=("no key",), first_machines=("L4 at vast",) * 2,
         owner={"cores": 1, "download_mbit_per_s": 1, "upload_mbit_per_s": 1, "download_gb_per_hour": 1},
     )  # fmt: skip
     lines = format_forecast(forecast)
-    assert lines[0].endswith("in about 1 min, but none while renting is blocked")
+    assert lines[0].endswith("2 with L4 at vast, but none while renting is blocked")
     assert "until rental.budget_dollars is set" in lines[2]

@@ -47,6 +47,7 @@ def test_an_inventory_with_fields_of_its_own_is_read_with_a_warning(tmp_path: Pa
         ("hosts: {a: 198.51.100.2}", "'a' has a value in place of fields"),
         ("hosts: {a: {}}\nvast_hosts: [b]", "'vast_hosts' has a value in place of fields"),
         ("hosts: {a: {}}\nb: {ssh_host: c}", "yaml:2: unknown section 'b'"),
+        ("hosts:\n  a:\n    status:\n", "hosts.a.status is empty"),
         ("hosts: {a: {}, b: {status: redy}}", "hosts.b.status is 'redy'"),
         ("hosts: {a: {ip: 198.51.100.2, user: me}}", "unknown field 'ip'"),
         ("hosts: {a: {role: x, gpu: x, cpus: 1, p2p_enable: false}}", "unknown field 'p2p_enable'"),
@@ -66,7 +67,9 @@ def test_a_mistake_is_named_with_its_line(tmp_path: Path, text: str, message: st
         read(tmp_path, text)
 
 
-@pytest.mark.parametrize("switch", ["status: ready, p2p_enabled: false", "enabled: 'no'", "disabled: 1", "status: off"])
+@pytest.mark.parametrize(
+    "switch", ["status: ready, p2p_enabled: false", "enabled: 'no'", "disabled: 1", "active: false", "status: off"]
+)
 def test_a_machine_that_is_switched_off_is_skipped(tmp_path, switch):
     file = read(tmp_path, f"hosts: {{a: {{enabled: true, ssh_port: 022}}, b: {{{switch}}}}}")
     assert [(host.name, host.ssh_port) for host in file.hosts] == [("a", 22)]

@@ -33,7 +33,8 @@ def bundled(stranger_wins=400):
     ("now", "outcome"),
     [
         (strength(130, 300), "confirmed"),
-        (strength(130, 370), "unconfirmed"),
+        (strength(130, 354), "unconfirmed"),
+        (strength(130, 387), "contradicted"),  # +7 ± 27
         (strength(130, 420), "contradicted"),
         (strength(130, 42, stranger_games=200), "unconfirmed"),
         (strength(130), "unconfirmed"),

@@ -27,6 +27,7 @@ REQUEST = MachineRequest(provider="runpod", max_dollars_per_hour=0.4, max_nodes=
         ({}, "about 9.6 hours, for 385.57 of the 400.00 dollars"),
         ({}, "(no API key is set); assuming your maximum prices"),
         ({"max_dollars_per_hour": 5}, "only 12 of 100 machines can be rented: the total cost would be 5.20"),
+        ({}, "a new Runpod account may run only 8 GPUs"),
         ({"max_nodes": 8}, "the entries allow 100 machines, but rental.max_nodes is 8"),
         ({"nodes_per_check": 2}, "ordered in about 98 min"),
         ({"budget_dollars": 50}, "the remaining budget is too small"),
@@ -39,9 +40,8 @@ def test_the_forecast_names_its_assumptions_and_what_limits_the_plan(changes, ex
         **{"machines": (REQUEST,), "max_nodes": 100, "max_dollars_per_hour": 50, "budget_dollars": 450, **changes},
         follow_gains=False,
     )
-    assert expected in "\n".join(
-        format_forecast(asyncio.run(forecast_at_live_prices(settings, 1, {}, CostReport(dollars=50))))
-    )
+    forecast = asyncio.run(forecast_at_live_prices(settings, 1, {}, CostReport(dollars=50)))
+    assert expected in "\n".join(format_forecast(forecast, width=500))
 
 
 def test_machines_that_are_already_rented_are_part_of_the_forecast():
@@ -117,7 +117,10 @@ def test_the_forecast_follows_the_spending_rule_and_prints_it(follow_gains, budg
     forecast = cost_forecast.build_forecast(settings, games, [MatchedOffer(WISH, build_offer(is_pool=True))])
     assert forecast.machines == machines
     rule = f"for at most 10 hours (about 10.00 dollars). Then {budget / 10:.2f} dollars per hour"
-    assert (rule in "".join(format_forecast(forecast))) == follow_gains
+    assert (rule in forecast.spending_rule) == follow_gains
+    lines = format_forecast(forecast, width=500)
+    assert lines[0].startswith(f"machines:  {2 if follow_gains else machines} with RTX 4090 at vast")
+    assert ("after 10 hours and 10.00 dollars if no game gains" in lines[2]) == follow_gains
 
 
 def test_traffic_and_the_installation_shorten_a_rental():

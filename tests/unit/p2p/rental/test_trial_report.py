@@ -23,8 +23,8 @@ def report_costs(*rentals, waits="no offers", **fields):
         (report_costs(is_trial=True), ["no machine is rented yet: no offers"]),
         (report_costs(is_trial=True, waits=""), []),
         (report_costs(is_trial=True, end=FINISHED), []),
-        (report_costs(build_rental(), is_trial=True), ["machine rr-0123abcd-aa has joined"]),
-        (report_costs(proofs={"vast": build_proof(1)}), ["proof at vast: join passed: ok"]),
+        (report_costs(build_rental()), ["machine rr-0123abcd-aa has joined", "not renting more machines: no offers"]),
+        (report_costs(proofs={"vast": build_proof(1)}, waits=""), ["proof at vast: join passed: ok"]),
     ],
 )
 def test_each_result_and_each_reason_to_wait_is_shown_once(costs, lines):

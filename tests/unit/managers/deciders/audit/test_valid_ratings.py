@@ -85,12 +85,12 @@ def rate_on(cluster, node, wins):
     cluster.do(Complete(job=job.id, fence=cluster.start_job(job.id, node), outcome=rating_outcome(2000, wins=wins)))
 
 
-def rate_successor(wins):
+def rate_successor(wins, share=0.55):
     """The first champion won half of its games against the bundled net, and its successor 55 % against it."""
     cluster = StateBuilder()
     cluster.force_promote(A)
     rate_on(cluster, "a", 100)
-    cluster.complete(cluster.add_candidate(B), gauntlet_outcome().model_copy(update={"champion_share": 0.55}))
+    cluster.complete(cluster.add_candidate(B), gauntlet_outcome().model_copy(update={"champion_share": share}))
     cluster.promote(B)
     rate_on(cluster, "b", wins)
     return cluster
@@ -100,6 +100,11 @@ def rate_successor(wins):
 def test_a_rating_that_contradicts_the_gate_is_played_again(wins, is_repeated):
     cluster = rate_successor(wins)
     assert (B not in rated_nets(cluster), bool(queue_rating(cluster))) == (is_repeated, is_repeated)
+
+
+def test_a_gain_that_the_verified_gauntlet_has_not_shown_is_rated_again():
+    assert B not in rated_nets(rate_successor(135, share=0.51))
+    assert B in rated_nets(rate_successor(135))
 
 
 def test_another_machine_repeats_a_rating():

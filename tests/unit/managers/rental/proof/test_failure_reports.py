@@ -17,7 +17,7 @@ def ended(cause):
     ("fields", "reported"),
     [
         ({}, ["unknown", "silent", "idle"]),
-        (ended("interrupted"), ["unknown", "silent"]),
+        (ended("interrupted"), []),
         (ended("proof_failed"), ["unknown", "silent", "idle", "worker"]),
         (ended("trial_finished"), []),
         ({"end_all_at": NOW}, []),

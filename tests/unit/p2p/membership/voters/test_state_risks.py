@@ -37,8 +37,8 @@ def with_lies() -> StateBuilder:
         (cluster_of("a"), "", (), []),
         (cluster_of("a", spot="a", hidden="a"), "", (), []),
         (cluster_of("a"), "", ("b:1",), ["start the node at b:1 too"]),
-        (cluster_of("ab"), "", (), ["start a node on another machine, or update the other nodes"]),
-        (cluster_of("ab"), "x", (), ["start a node on another machine, or update the other nodes"]),
+        (cluster_of("ab"), "", (), ["start a node on another machine"]),
+        (cluster_of("ab"), "x", (), ["start a node on another machine"]),
         (cluster_of("ab"), "b", (), []),
         (with_lies(), "b", (), ["b has reported implausible data, games is beyond 100,000,000,000: remove it"]),
         (cluster_of("abc", voters="abc"), "", (), []),
@@ -78,3 +78,4 @@ def test_an_owner_with_only_guests_is_told_to_make_a_backup():
     cluster.join("guest.00000001", origin="rented")
     (risk,) = find_state_risks(cluster.state, "a", set(), ())
     assert "ringrift backup" in risk.remedy
+    assert not risk.needs_attention
