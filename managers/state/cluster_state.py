@@ -98,6 +98,7 @@ class ClusterState(StateRecord):
     admin_token: AdminTokenRecord | None = optional_field(None)
     # The origins of former members whose games are still counted.
     former_members: dict[str, NodeTrustOrigin] = optional_field({})
+    removed_nodes: tuple[Name, ...] = optional_field(())  # own nodes that a person has removed; they do not return
     experiments: dict[int, Experiment] = optional_field({})  # by number, oldest first
     withdrawals: dict[str, WithdrawalRecord] = optional_field({})  # by guest
     # When the cluster last rented a machine. A rental ledger that was written before then is incomplete.

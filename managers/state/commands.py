@@ -234,6 +234,7 @@ class RemoveMember(StateRecord):
 
     kind: Literal["leave"] = "leave"
     node: Name
+    is_final: bool = optional_field(default=False)  # a person has removed it, so it must not return by itself
 
 
 class TakeRole(StateRecord):

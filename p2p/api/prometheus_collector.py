@@ -13,6 +13,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
 
 from managers.cluster.usage_records import WasteCause
+from managers.deciders.audit.valid_ratings import with_valid_ratings
 from managers.rental.ledger import Ledger, RentalPhase
 from managers.rental.ledger_updates import estimate_current_costs
 from managers.report.diagnostics.advice import MEMBER_ROW, count_advice_kinds
@@ -55,7 +56,7 @@ class NodeMetricsCollector:
         ledger: Ledger | None = None,
     ) -> None:
         self._status = status
-        self._state = state
+        self._state = with_valid_ratings(state)
         self._counts = counts
         self._baselines = baselines
         self._ledger = ledger

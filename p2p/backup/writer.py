@@ -271,8 +271,12 @@ def _is_newer(stored: ClusterState, state: ClusterState) -> bool:
 
 
 def _archive_previous_cluster(folder: NodeFolder, state: ClusterState, target: Path, header: BackupHeader) -> None:
-    """Keep the backup of the cluster that this one continues. Raises RingriftError for any other cluster."""
-    if not is_restored_from_cluster(folder, state, header.cluster_id):
+    """Keep the backup of the cluster that this one continues. Raises RingriftError for an unrelated cluster.
+
+    A cluster that is still running also takes its folder back from a copy, as after the rehearsal of a restore.
+    """
+    has_outlived_copy = storage.exists(target / PREVIOUS / state.cluster_id / HEADER) and state.now > header.at
+    if not has_outlived_copy and not is_restored_from_cluster(folder, state, header.cluster_id):
         raise RingriftError(
             f"{target} contains a backup of another cluster ({header.cluster_id}): choose another folder"
         )

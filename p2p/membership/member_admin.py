@@ -125,7 +125,7 @@ class MemberAdmin:
             waits = (f"{node} is handing over its vote",)
             return MemberActionProgress(node=node, done=False, text=f"{node} is being removed", waits=waits)
 
-        await self._write_command(RemoveMember(node=node))
+        await self._write_command(RemoveMember(node=node, is_final=True))
         return MemberActionProgress(node=node, done=True, text=f"{node} was removed; its name can be used again")
 
     async def _remove_guest_and_games(self, node: str) -> MemberActionProgress:

@@ -254,4 +254,5 @@ async def _build_join_callbacks(
         wall=context.wall,
         nonce=lambda: secrets.token_bytes(NONCE_BYTES),
         on_waiting=lambda text: notify(f"waiting {text}"),
+        is_returning=bool(await stored_membership.load_contacts(facts)),
     )

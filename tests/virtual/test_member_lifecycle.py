@@ -38,3 +38,19 @@ def test_a_node_is_paused_drained_and_removed(cluster):
 
     cluster.kill("c")
     assert ordered(cluster, "a", "pause", "a")["text"] == "a is paused for its owner", "without a majority"
+
+
+def test_a_node_that_was_removed_while_it_was_off_returns_only_after_leaving(cluster):
+    cluster.start("a")
+    cluster.until(is_converged)
+    cluster.start("b", "a", "node.non_voter=true")
+    cluster.wait(lambda: cluster.is_serving("b"))
+    cluster.stop("b")
+    ordered(cluster, "a", "remove", "b")
+    cluster.start("b", "a", "node.non_voter=true")
+    assert "removed from this cluster while it was off" in str(cluster.wait_for_exit("b"))
+
+    cluster.command("voters", "leave", "--yes", "--data-dir", str(cluster.folder / "b"))
+    cluster.start("b", "a", "node.non_voter=true")
+    cluster.wait(lambda: cluster.is_serving("b"))
+    assert not cluster.nodes["a"].local.state.removed_nodes

@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from itertools import zip_longest
 
+from managers.deciders.audit.valid_ratings import with_valid_ratings
 from managers.promotion.net_resolver import KnownNet, match_nets, net_role
 from managers.promotion.net_versions import NetVersionResolver
 from managers.report.learning.records import ChampionPeriodRow, EloRow, ModelRow
@@ -36,7 +37,7 @@ class NetIndex:
 
     def __init__(self, state: ClusterState, registry: ModelRegistry, games: Iterable[str]) -> None:
         """Index the nets of the state and the registry. Raise StorageError if the registry cannot be read."""
-        self._state = state
+        self._state = with_valid_ratings(state)
         self._rows: dict[IndexedNet, ModelRow] = {}  # requests that share the index also share its rows
         self._versions = {game: NetVersionResolver(state.learner(game), registry) for game in games}
         self.nets = [net for game in self._versions for net in self._index_game(game)]
@@ -92,7 +93,7 @@ def list_model_rows(state: ClusterState, registry: ModelRegistry, games: tuple[s
 
 def list_elo_rows(state: ClusterState, game: str) -> tuple[EloRow, ...]:
     """List the latest ratings of a game, the best first. They are all on one scale."""
-    learner = state.learner(game)
+    learner = with_valid_ratings(state).learner(game)
     rows = _list_ladder_rows(learner) or _list_old_scale_rows(state, learner)
     return tuple(sorted(rows, key=lambda row: -row.elo))
 

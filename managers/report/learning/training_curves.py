@@ -1,5 +1,6 @@
 """LearningCurves: a game's training runs over samples, time and cost."""
 
+from managers.deciders.audit.valid_ratings import with_valid_ratings
 from managers.rental.spending_history import SpendingHistory
 from managers.state.cluster_state import ClusterState
 from managers.state.records.base import StateRecord
@@ -37,7 +38,7 @@ class LearningCurves(StateRecord):
 
 def build_learning_curves(state: ClusterState, game: str, spending: SpendingHistory) -> LearningCurves:
     """Build the learning curves of a game. It may read all finished jobs, so call it in a thread."""
-    learner = state.learner(game)
+    learner = with_valid_ratings(state).learner(game)
     history = learner.history
     runs = [_build_run_row(run, spending) for run in history]
     if learner.elo_scale == "ladder":

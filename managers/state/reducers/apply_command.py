@@ -443,6 +443,8 @@ def _remove_member(change: WorkingState, payload: commands.RemoveMember) -> None
         return
     if payload.node in change.state.voters:
         raise CommandRefused(RefusalCode.VOTER_CANNOT_LEAVE, node=payload.node)
+    if payload.is_final and not member.is_guest:  # a guest cannot return without a new token anyway
+        change.update(removed_nodes=(*change.state.removed_nodes, payload.node))
     change.add_transition(TransitionKind.MEMBER_LEFT, node=payload.node)
     _revoke_leases(change, payload.node, member.session + 1, JobEndCause.NODE_LEFT)
 

@@ -49,6 +49,7 @@ def join(state: ClusterState, member: Member) -> ClusterState:
         "members": members.join(state.members, member),
         "invitations": _without_key(state.invitations, node),
         "former_members": _without_key(state.former_members, node),
+        "removed_nodes": tuple(name for name in state.removed_nodes if name != node),
     }
     return state.model_copy(update=tables)
 

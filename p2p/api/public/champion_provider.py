@@ -4,6 +4,7 @@ import asyncio
 
 from aiohttp import web
 
+from managers.deciders.audit.valid_ratings import with_valid_ratings
 from managers.serving.champion_ratings import build_player_rating
 from managers.serving.move_workers import ChampionCheckpoint, MoveWorkerPool
 from p2p.api.node_facade import NodeFacade
@@ -40,7 +41,7 @@ class NodeChampionProvider:
 
     def get_champion_info(self, game: str) -> ServedPlayer | None:
         """Return the champion of a game, or None if it has none."""
-        learner = self._node.state.learner(game)
+        learner = with_valid_ratings(self._node.state).learner(game)
         if (sha256 := learner.champion) is None:
             return None
         rating = build_player_rating(learner, sha256)

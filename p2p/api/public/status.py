@@ -16,6 +16,7 @@ from aiohttp import web
 from pydantic import ValidationError
 
 from managers.cluster.forwarded_conditions import OBSERVED_TYPES
+from managers.deciders.audit.valid_ratings import with_valid_ratings
 from managers.rental.ledger import Ledger
 from managers.report.cluster_status import build_node_rows
 from managers.report.diagnostics.advice import MEMBER_ROW, build_advice
@@ -116,7 +117,8 @@ def status_handlers(
 
     async def health(_request: web.Request) -> web.Response:
         node_health = source.board.health()
-        conditions = (*source.board.health_conditions(), *node_strength_conditions(source.state.learners.values()))
+        learners = with_valid_ratings(source.state).learners.values()
+        conditions = (*source.board.health_conditions(), *node_strength_conditions(learners))
         response = HealthResponse(
             **dict(node_health),
             node_id=source.board.status.node_id,

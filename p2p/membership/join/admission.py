@@ -49,6 +49,7 @@ class JoinRequest(StateRecord):
     timestamp: Annotated[str, Field(pattern=f"^{TIMESTAMP}$")]
     nonce: Annotated[str, Field(max_length=16)]
     signature: Annotated[str, Field(max_length=86)]
+    is_returning: bool = False  # the node takes itself for a member, because it has not run `voters leave`
 
 
 class MemberInfo(StateRecord):
@@ -126,6 +127,12 @@ class JoinAdmission:
         if (refusal := self._validate_request(request, address)) is not None:
             raise JoinRefusedError(refusal)
         record = Join.model_validate_json(request.record)
+        if request.is_returning and record.node in self._node.state.removed_nodes:
+            text = (
+                f"{record.node} was removed from this cluster while it was off; to rejoin, run `ringrift voters leave` "
+                "in its data folder, then start it with --peers"
+            )
+            raise JoinRefusedError(Refusal("removed", 409, text))
 
         result = await self._node.proposer("ADMISSION").propose_once(record)
         if not result.accepted:

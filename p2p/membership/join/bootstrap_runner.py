@@ -97,6 +97,7 @@ class JoinDependencies:
     wall: Callable[[], float]  # unix seconds
     nonce: Callable[[], bytes]  # 12 random bytes
     on_waiting: Callable[[str], None]  # called with what the node is waiting for, whenever that changes
+    is_returning: bool = False  # a cluster has admitted the node before, and it has not left
 
 
 class JoinService:
@@ -306,6 +307,7 @@ class JoinService:
         for _ in range(SESSIONS_TRIED_MAX):
             record = await newcomer.build_record(session)
             request = sign_join_request(record, contact.node, newcomer.key, now=newcomer.wall(), nonce=newcomer.nonce())
+            request = request.model_copy(update={"is_returning": newcomer.is_returning})
             try:
                 response = await self._peers.request_join(contact.address, request)
             except PeerError as error:

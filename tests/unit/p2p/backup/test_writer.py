@@ -154,6 +154,18 @@ def test_a_share_without_locks_can_be_used(source, monkeypatch, caplog):
     assert "cannot be locked" in caplog.text
 
 
+def test_a_running_cluster_takes_its_folder_back_from_a_rehearsal(source, tmp_path):
+    source.back_up()
+    copy = NodeFolder(tmp_path / "copy")
+    copy_state = ClusterState(cluster_id=restore(source.target, copy).cluster_id)
+    write_backup(copy, copy_state, source.target, source.cluster.advance(1))
+    with pytest.raises(RingriftError, match="another cluster"):  # it has not run since
+        source.back_up()
+    source.cluster.count_games(1)
+    source.back_up()
+    assert verify_backup(source.target).cluster_id == OLD_ID
+
+
 def test_a_restored_cluster_continues_in_the_folder_and_keeps_what_it_was_restored_from(source, tmp_path):
     source.back_up()
     snapshot = (source.target / "state.json").read_bytes()

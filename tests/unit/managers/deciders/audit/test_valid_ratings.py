@@ -7,6 +7,7 @@ from managers.deciders.learning.rating_scheduler import RatingScheduler, choose_
 from managers.deciders.scheduling.node_selector import NodeSelector
 from managers.rental.spending_history import SpendingHistory
 from managers.rental.view_builder import FIRST_ELO, RenterObservations, build_cluster_view
+from managers.report.learning.listings import list_elo_rows
 from managers.report.summary.builder import build_summary
 from managers.report.summary.inputs import SummaryInputs
 from managers.state.commands import Complete, SetWithdrawal
@@ -52,6 +53,12 @@ def test_a_rating_against_an_invented_link_is_hidden_too_until_the_guest_is_rest
     assert rated_nets(cluster) == [A]
     withdraw(cluster, reason="")
     assert rated_nets(cluster) == [A, B, C]
+
+
+def test_lists_leave_out_the_ratings_of_a_withdrawn_guest(cluster):
+    assert {row.sha256 for row in list_elo_rows(cluster.state, GAME)} >= {A, B}
+    withdraw(cluster)
+    assert B not in {row.sha256 for row in list_elo_rows(cluster.state, GAME)}
 
 
 def test_the_champion_is_rated_again_without_the_invented_link(cluster):
