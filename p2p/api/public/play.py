@@ -11,6 +11,7 @@ from functools import partial
 import orjson
 from aiohttp import web
 
+from managers.deciders.audit.valid_ratings import with_valid_ratings
 from managers.promotion.net_resolver import bundled_net_name, list_known_nets
 from managers.report.learning.listings import list_model_rows
 from managers.report.learning.records import ModelRow
@@ -132,7 +133,7 @@ class HumanPlayApi:
 
     async def _choose_hint_player(self, key: ConfigKey) -> str:
         """Choose who gives hints: the champion's file, or the expert if the champion is missing or weaker."""
-        learner = self._node.state.learner(str(key))
+        learner = with_valid_ratings(self._node.state).learner(str(key))
         if learner.champion is None or build_player_rating(learner, learner.champion).weaker_than_bundled:
             return EXPERT
         path = self._node.folder.net(learner.champion)
@@ -199,7 +200,7 @@ class HumanPlayApi:
             raise RequestError("choose a game, for example ?game=hex8_2p")
 
         nets = sorted(await self._list_nets(ConfigKey.parse(game)), key=lambda net: net.role != CHAMPION)
-        learner = self._node.state.learner(game)
+        learner = with_valid_ratings(self._node.state).learner(game)
         rows = [
             OpponentRow(
                 who=CHAMPION if net.role == CHAMPION else net.sha256,

@@ -42,7 +42,8 @@ class FakeRenting:
     def cost_report(self):
         machines = build_stored_cost_report(self.ledger).machines
         fields = {"machines": machines, "allowance": SimpleNamespace(spent_before=4.0)}
-        report = CostReport(dollars=7, unspent_dollars=2, end=self.ledger.end, is_trial=self.is_trial, waits="no offer")
+        waits = "no offer" if self.is_trial else ""
+        report = CostReport(dollars=7, unspent_dollars=2, end=self.ledger.end, is_trial=self.is_trial, waits=waits)
         return report.model_copy(update=fields)
 
     async def apply_start_budget(self, dollars):

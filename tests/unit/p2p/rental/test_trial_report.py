@@ -71,7 +71,9 @@ def test_each_phase_of_a_machine_is_shown_and_its_failure_once():
     progress.show_changes(report_costs(ending, failure_reports=reports))
     progress.show_changes(report_costs(failure_reports=reports))
     assert shown == [
-        "machine rr-0123abcd-aa is starting at vast (4 cores; 0.50 dollars per hour)",
+        "machine rr-0123abcd-aa is starting at vast (4 cores; 0.50 dollars per hour); installing RingRift takes some "
+        "minutes",
+        "not renting more machines: no offers",
         "machine rr-0123abcd-aa is being destroyed: it timed out",
         "machine rr-0123abcd-aa on host h7 at vast failed: it timed out",
         "  provider's message: running",

@@ -52,8 +52,8 @@ def test_a_rental_gets_no_credit_for_earlier_progress():
 def test_a_gain_that_strangers_contradict_does_not_count():
     night = Night()
     night.adopt(GAME)
-    night.promote(GAME, 1, 125, stranger_elo=8)
-    night.promote(GAME, 2, 160, stranger_elo=30)
+    night.promote(GAME, 1, 125, stranger_elo=30)
+    night.promote(GAME, 2, 160, stranger_elo=60)
     assert find_gain_hours(night) == [1, 2]
     night.promote(GAME, 3, 190, stranger_elo=-40)
     assert find_gain_hours(night) == [1, 2]

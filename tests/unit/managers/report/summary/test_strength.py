@@ -51,7 +51,8 @@ def test_null_control_a_champion_without_a_real_gain_is_rarely_called_stronger(k
     [
         (112, None, "hex8_2p did not get measurably stronger.", "no measured gain"),
         (130, 60, "hex8_2p got stronger.", "stronger"),
-        (130, 12, "hex8_2p got stronger (unconfirmed).", "stronger (unconfirmed)"),
+        (130, None, "hex8_2p got stronger (unconfirmed).", "stronger (unconfirmed)"),
+        (130, 7, "hex8_2p did not get measurably stronger.", "no gain against strangers"),
         (130, -30, "hex8_2p did not get measurably stronger.", "no gain against strangers"),
     ],
 )
@@ -73,13 +74,13 @@ def test_status_renter_and_summary_give_one_verdict(wins, stranger_elo, text, la
 
 def test_the_summary_of_several_games_names_what_strangers_have_not_confirmed():
     night = Night()
-    for game, stranger_elo in ((GAME, 60), (OTHER_GAME, 12), (GAME_OF_THREE, -30)):
+    for game, stranger_elo in ((GAME, 60), (OTHER_GAME, None), (GAME_OF_THREE, -30)):
         night.adopt(game)
         night.promote(game, 1, 130, stranger_elo=stranger_elo)
     strength = build_summary(night.inputs()).strength
     assert strength.text == "2 of 3 games got stronger (1 unconfirmed)."
     assert strength.detail == (
-        "The measured gain is about 110 Elo, and 10 to 60 against strangers. 3 new champions. "
+        "The measured gain is about 110 Elo, and 60 against strangers. 3 new champions. "
         "Not confirmed by strangers: square8_2p. Contradicted by strangers: square8_3p."
     )
 
