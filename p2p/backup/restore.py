@@ -50,7 +50,7 @@ class RestoreResult:
     games: tuple[str, ...]  # the games that the old cluster has trained
     has_settings: bool = False  # whether the backup includes the cluster's settings, and so its list of games
     spent_dollars: float | None = None  # spending that counts against the budget; None if nothing was ever rented
-    rented_machines: tuple[str, ...] = ()  # the old cluster's machines, which the new one destroys
+    rented_machines: tuple[str, ...] = ()  # the old cluster's machines, which the new one leaves alone
 
 
 def restore(backup: Path, folder: NodeFolder, now: float = 0.0) -> RestoreResult:
@@ -89,7 +89,7 @@ def restore(backup: Path, folder: NodeFolder, now: float = 0.0) -> RestoreResult
         games=tuple(games),
         has_settings=new_state.settings is not None,
         spent_dollars=ledger.spent_dollars if ledger else None,
-        rented_machines=tuple(ledger.rentals) if ledger else (),
+        rented_machines=tuple(contents.records.ledger.rentals) if contents.records.ledger else (),
     )
 
 

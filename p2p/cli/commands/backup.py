@@ -122,7 +122,8 @@ def _print_restored_spending(restored: "RestoreResult") -> None:
     if restored.rented_machines:
         lines.append(f"machines that are assumed to have run on after the backup: {len(restored.rented_machines)}")
     lines += [
-        "a node with an API key will destroy the old cluster's machines, so rehearse a restore without one",
+        "the old cluster's machines are left alone, and stop at their deadline if it is lost; `ringrift rent "
+        "--end-all` in the new folder destroys them at once",
         "renting is off: check your provider's bill for later spending, then run `ringrift rent` with your plan file "
         "or with another --budget; the same amount as before counts as a restart, which allows no new money",
     ]
