@@ -224,8 +224,8 @@ fmt: $(VENV)/dev.stamp  ## format and fix what can be fixed
 	$(BIN)/ruff format .
 	$(BIN)/ruff check --fix .
 
-clean:  ## remove the virtual environment and everything that was made
-	rm -rf $(VENV) $(OUT) build *.egg-info
+clean:  ## remove the virtual environment and build files; trained data and results in out/ stay
+	rm -rf $(VENV) build *.egg-info
 
 $(BIN)/python:
 	@deploy/install_programs.sh $(VENV)
