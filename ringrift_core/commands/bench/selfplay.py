@@ -15,7 +15,7 @@ import torch
 
 from ringrift_core.commands.bench.engine import cpu_name, median_speedup
 from ringrift_core.config.environment import allow_all_gpu_queues
-from ringrift_core.config.net_sizes import NET_VERSION, can_grow
+from ringrift_core.config.net_sizes import can_grow
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.selfplay import create_runner, selfplay_settings
@@ -105,7 +105,7 @@ def bench_selfplay(
 def create_benchmark_net(key: ConfigKey, size: str, seed: int) -> Net:
     """Grow the bundled net to a size. A size with fewer blocks or channels gets random weights."""
     torch.manual_seed(seed)
-    net = Net(key, size, NET_VERSION)
+    net = Net(key, size)
     bundled = load_named_checkpoint(EXPERT, key).net
     if not can_grow(bundled.arch.name, net.arch.name) and bundled.arch.name != net.arch.name:
         return net

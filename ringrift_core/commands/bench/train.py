@@ -24,7 +24,6 @@ import numba
 import torch
 
 from ringrift_core.commands.bench.engine import cpu_name, median_speedup
-from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import SelfplaySpec
@@ -108,8 +107,8 @@ def bench_train(
         device = choose_device("auto")
         feed = BatchFeed(stream, BatchTensorBuilder(key, device))
         results = [
-            asdict(compare_with_bare_loop(Net(key, arch, NET_VERSION), device, feed, steps, runs))
-            | bench_precision_and_threads(Net(key, arch, NET_VERSION), device, feed, runs)
+            asdict(compare_with_bare_loop(Net(key, arch), device, feed, steps, runs))
+            | bench_precision_and_threads(Net(key, arch), device, feed, runs)
             for arch in map(normalize_keyword, archs)
         ]
     machine = {"cpu": cpu_name(), "instructions": detect_cpu_instruction_sets()}

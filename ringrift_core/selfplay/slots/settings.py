@@ -33,7 +33,7 @@ class SelfplaySettings:
 
     def to_record(self) -> dict[str, object]:
         """Return the settings as stored in a shard's manifest, where search version 1 is not recorded."""
-        record = asdict(self) | {"find_wins": False}  # a field of the format; only shards from 0.3.0 may have it true
+        record = asdict(self)
         if self.search.VERSION != 1:
             record["search_version"] = self.search.VERSION
         return record
