@@ -22,6 +22,7 @@ from ringrift_core.backoff import backoff_s
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 
 LISTED_S = 180.0  # renting needs a machine list at most this old, plus the time for two listings
+BILLED_S = 600.0  # and, while the bill cannot be read, one that is at most this old
 CLOSED_S = 600.0  # pause before retrying a provider that needs a person to act
 HOST_BAN_S = (3600.0, FORGIVEN_S)  # how long a host is left out after its first failed start, and after later ones
 FAILURES = 3  # renting pauses after this many machines in a row have failed to start or stayed idle
@@ -34,16 +35,16 @@ class _PlanUsageTotals:
     """The sums that a plan limits, kept up to date so that checking an offer does not scan the ledger."""
 
     def __init__(self, ledger: Ledger) -> None:
-        self.dollars = ledger.spent_dollars
+        self.dollars = ledger.spent_dollars + ledger.unspent_dollars - ledger.spendable_dollars
         self.rate = ledger.running_hourly_price
-        self.traffic_rate = ledger.hourly_traffic_cost
+        self.traffic_rate = ledger.budgeted_hourly_cost - self.rate  # with the reserve for unreported costs
         self.machines = Counter(rental.wish for rental in ledger.rentals.values())  # by entry of the plan
 
     def add(self, choice: MatchedOffer) -> None:
         meter = TrafficCostMeter.start(choice.offer.traffic_price, 0.0)
         self.dollars += meter.settled_dollars
         self.rate += choice.offer.dollars_per_hour
-        self.traffic_rate += meter.dollars_per_hour
+        self.traffic_rate += meter.dollars_per_hour + meter.price.reserve_dollars_per_hour
         self.machines[choice.request.label] += 1
 
 
@@ -157,7 +158,8 @@ class AutoScaler:
             return f"{entry_count} machines of this kind are rented (maximum {request.max_nodes})"
 
         runway_s = order_runway_s(self._settings, totals.machines.total() + 1)
-        needed_dollars = (rate + totals.traffic_rate) * runway_s / HOUR_S + meter.dollars_until(runway_s)
+        traffic_rate = totals.traffic_rate + meter.price.reserve_dollars_per_hour
+        needed_dollars = (rate + traffic_rate) * runway_s / HOUR_S + meter.dollars_until(runway_s)
         if plan.budget_dollars and totals.dollars + needed_dollars > plan.budget_dollars:
             return "the remaining budget is too small for another machine"
         return ""
@@ -171,12 +173,22 @@ def count_useful_machines(ledger: Ledger, cluster: ClusterView) -> int:
     return wanted if cluster.useful_machines is None else min(wanted, cluster.useful_machines)
 
 
+def explain_missing_bill(ledger: Ledger, provider: str, now: float) -> str:
+    """Return why a provider's bill is too old to order machines there, or "" if it is not."""
+    account = ledger.account_status(provider)
+    if not account.bill_error or now - account.billed_at < BILLED_S:
+        return ""
+    return f"cannot read the bill at {provider}, which the API key must be allowed to do: {account.bill_error}"
+
+
 def _offer_rejection(ledger: Ledger, choice: MatchedOffer, now: float) -> str:
     offer = choice.offer
     account = ledger.account_status(choice.offer.provider)
     bad_host = ledger.bad_hosts.get(host_key(offer.provider, offer.host))
     if now - account.listed_at > LISTED_S + 2 * ledger.listing_allowance_s:
         return f"cannot list the machines at {offer.provider}: {account.trouble or 'they were not listed yet'}"
+    if missing_bill := explain_missing_bill(ledger, offer.provider, now):
+        return missing_bill
     if account.closed_at and now - account.closed_at < CLOSED_S:
         return f"{offer.provider} is rejecting new rentals: {account.closed}"
     if offer.dollars_per_hour > choice.request.max_dollars_per_hour:

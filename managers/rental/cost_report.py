@@ -5,6 +5,7 @@ from typing import Annotated, Self
 
 from pydantic import Field, model_validator
 
+from managers.rental.auto_scaling import explain_missing_bill
 from managers.rental.ledger import (
     HOUR_S,
     BudgetAllowance,
@@ -16,9 +17,9 @@ from managers.rental.ledger import (
     RentalPhase,
 )
 from managers.rental.ledger_updates import accrue_running_costs, estimate_current_costs
-from managers.rental.limits import budget_runway_s
+from managers.rental.limits import expected_runway_s
 from managers.rental.offer_ranking import MatchedOffer
-from managers.rental.plan_edits import ALLOWANCE_DOLLARS_MAX, grant_allowance
+from managers.rental.plan_edits import ALLOWANCE_DOLLARS_MAX, end_all_fleets, grant_allowance
 from managers.rental.proof.records import ProviderProof
 from managers.rental.typed_replace import replace
 from managers.state.records.base import Count, Elo, Name, StateRecord, Text, Time
@@ -150,7 +151,7 @@ def apply_budget_request(
     changes = {name: value for name, value in request if name in RentalPlan.model_fields and value is not None}
     plan = RentalPlan.model_validate({**dict(ledger.plan), **changes})
     if request.end_all:
-        return replace(ledger, plan=plan, end_all_at=now)
+        return end_all_fleets(replace(ledger, plan=plan), now)
     ledger = replace(ledger, plan=plan, end_all_at=0.0).with_renting_resumed()
     return replace(ledger, is_trial=True, proofs={}) if request.trial else ledger
 
@@ -160,7 +161,7 @@ def build_cost_report(
 ) -> CostReport:
     """Summarize a ledger's machines, costs and provider errors."""
     rate = sum(rental.hourly_cost(now) for rental in ledger.rentals.values())
-    lasts_s = budget_runway_s(ledger)
+    lasts_s = expected_runway_s(ledger)
     machines = (
         MachineCosts(
             name=rental.name,
@@ -180,9 +181,9 @@ def build_cost_report(
         for choice in would_rent
     )
     errors = (
-        f"{name}: {account.trouble or account.closed}"
+        f"{name}: {error}"
         for name, account in ledger.accounts.items()
-        if account.trouble or account.closed
+        if (error := account.trouble or account.closed or explain_missing_bill(ledger, name, now))
     )
     return CostReport(
         node=ledger.node,

@@ -54,10 +54,10 @@ def limit_renewal(ledger: Ledger, deadline: float) -> float:
 
     Those were granted when fewer machines shared the budget, and they bind their money until the machines ask again.
     """
-    left_dollars = ledger.unspent_dollars
+    left_dollars = ledger.spendable_dollars
     other_rate = 0.0
     for rental in ledger.rentals.values():
-        rate = rental.running_hourly_price + rental.traffic.dollars_per_hour
+        rate = rental.budgeted_hourly_cost
         if rental.deadline is not None and rental.deadline > deadline:
             left_dollars -= rate * (rental.deadline - ledger.charged_at) / HOUR_S
         else:

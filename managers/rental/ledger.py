@@ -89,6 +89,11 @@ class Rental(StateRecord):
     estimated_dollars: Dollars = 0.0  # the part of `dollars` for time in which it may already have been gone
     status_message: Text = ""  # the provider's message in the latest listing
     tunnel: Tunnel | None = None  # None if the machine calls the cluster itself
+    disk_dollars_per_hour: Dollars = 0.0  # what it costs beyond its deadline if no container runs that could end it
+    billed_dollars: Dollars = 0.0  # on the provider's latest bill
+    excess_dollars: Dollars = 0.0  # the part of `dollars` that only the bill has shown
+    excess_dollars_per_hour: Dollars = 0.0  # the moving average of that
+    minimum_dollars: Dollars = 0.0  # `dollars` at the latest allowance, to which a refund below this would add
 
     @property
     def node_name(self) -> str:
@@ -115,14 +120,38 @@ class Rental(StateRecord):
 
     def hourly_cost(self, now: float) -> float:
         """The dollars per hour that it costs now, at most, without traffic."""
-        if not self.is_still_billed or self.is_presumed_gone(now):
+        if not self.is_still_billed:
             return 0.0
+        if self.is_presumed_gone(now):  # only a running container shuts itself down
+            return 0.0 if self.status is MachineStatus.RUNNING or self.absent_at else self.disk_dollars_per_hour
         return self.listed if now - self.listed_at < FRESH_S else self.running_hourly_price
 
     @property
     def running_hourly_price(self) -> float:
         """The dollars per hour that it costs while it runs."""
         return max(self.listed, self.offered)
+
+    @property
+    def budgeted_hourly_cost(self) -> float:
+        """The dollars per hour that the budget must cover: its price, its traffic, and what it may not report."""
+        excess_rate = 0.0 if self.phase is RentalPhase.ENDING else self.excess_dollars_per_hour
+        unreported_rate = self.traffic.price.reserve_dollars_per_hour + excess_rate
+        return self.running_hourly_price + self.traffic.dollars_per_hour + unreported_rate
+
+
+class PastMachine(StateRecord):
+    """A machine that is gone, or was left to another cluster, and whose bill may still correct the ledger's totals."""
+
+    provider: Name
+    machine_id: Text  # "": its order got no response, and it was never listed
+    kind: Text = ""
+    ordered_at: Time
+    seen_at: Time  # the latest time at which it may have existed
+    dollars: Dollars  # its part of `Ledger.past_dollars`; the next three fields are as in `Rental`
+    traffic_dollars: Dollars = 0.0
+    estimated_dollars: Dollars = 0.0
+    minimum_dollars: Dollars = 0.0
+    is_final: bool = False  # its bill is complete
 
 
 def machine_node_name(machine: str) -> str:
@@ -167,6 +196,15 @@ class AccountStatus(StateRecord):
     closed_at: Time = 0.0  # when the provider last refused an order until a person acts
     closed: Text = ""  # the provider's message for that refusal
     other_machines: tuple[Text, ...] = ()  # the machines of other RingRift clusters in the latest list
+    earlier_machines: Count = 0  # how many of those belong to `Ledger.earlier_fleets`
+    billed_at: Time = 0.0  # when the bill was last read
+    billed_until: Time = 0.0  # that bill has all charges up to this time
+    bill_error: Text = ""  # why the latest attempt to read it has failed; "" if it has not
+    clock_ahead_s: float | None = None  # how far the ledger's times are ahead of the provider's clock; None: not known
+
+    def provider_time(self, at: float) -> float:
+        """Convert a time of the ledger to the provider's clock."""
+        return at - (self.clock_ahead_s or 0.0)
 
 
 class FailureReport(StateRecord):
@@ -272,6 +310,11 @@ class Ledger(StateRecord):
     past_estimated_dollars: Dollars = 0.0  # the part of `past_dollars` that is an estimate
     estimated_until: Time = 0.0  # the end of the latest time whose cost is an estimate
     failure_reports: tuple[FailureReport, ...] = ()  # since the latest `rent --budget`, the oldest first
+    past_machines: dict[str, PastMachine] = Field(default_factory=dict)  # those of the last days, by name
+    refunded_dollars: Dollars = 0.0  # by how much corrections have lowered `spent_dollars`, in total
+    fleet: Annotated[str, Field(pattern="^([0-9a-f]{8})?$")] = ""  # replaces `cluster` in names, after a restore
+    earlier_fleets: dict[str, Time] = Field(default_factory=dict)  # those of restored backups, and since when
+    ends_earlier_fleets: bool = False  # `end_all_at` also applies to their machines
 
     @model_validator(mode="before")
     @classmethod
@@ -319,7 +362,18 @@ class Ledger(StateRecord):
     @property
     def name_prefix(self) -> str:
         """How the names of this cluster's machines begin."""
-        return f"{MACHINE_PREFIX}{self.cluster}-"
+        return f"{MACHINE_PREFIX}{self.fleet or self.cluster}-"
+
+    @property
+    def earlier_prefixes(self) -> tuple[str, ...]:
+        """How the names begin in the clusters whose backups this one was restored from."""
+        return tuple(f"{MACHINE_PREFIX}{fleet}-" for fleet in self.earlier_fleets)
+
+    @property
+    def managed_prefixes(self) -> tuple[str, ...]:
+        """How the names of the machines begin that this cluster adopts and destroys."""
+        has_earlier = self.end_all_at and self.ends_earlier_fleets
+        return (self.name_prefix, *self.earlier_prefixes) if has_earlier else (self.name_prefix,)
 
     @property
     def spent_dollars(self) -> float:
@@ -340,6 +394,22 @@ class Ledger(StateRecord):
     def unspent_dollars(self) -> float:
         """The rest of the budget."""
         return max(0.0, self.plan.budget_dollars - self.spent_dollars)
+
+    @property
+    def spendable_dollars(self) -> float:
+        """The rest of the budget, less what machines may have cost that neither the ledger nor a bill shows yet."""
+        reserve = 0.0
+        for rental in self.rentals.values():
+            if billed_until := self.account_status(rental.provider).billed_until:
+                unbilled_s = rental.charged_until(self.charged_at) - max(billed_until, rental.planned_at)
+                possible_dollars = rental.billed_dollars + rental.budgeted_hourly_cost * max(0.0, unbilled_s) / HOUR_S
+                reserve += max(0.0, possible_dollars - rental.dollars)
+        return max(0.0, self.unspent_dollars - reserve)
+
+    @property
+    def budgeted_hourly_cost(self) -> float:
+        """The dollars per hour of all machines that the budget must cover."""
+        return sum(rental.budgeted_hourly_cost for rental in self.rentals.values())
 
     @property
     def running_hourly_price(self) -> float:
@@ -405,10 +475,23 @@ class Ledger(StateRecord):
         ended = (rental, *others)
         rentals = dict(self.rentals)
         kinds = dict(self.past_kinds)
+        past_machines = dict(self.past_machines)
         for gone in ended:
             rentals.pop(gone.name, None)
             if gone.machine_id:
                 kinds[gone.kind] = kinds.get(gone.kind, MachineTypeStats()).plus_rental(gone, self.charged_at)
+            if gone.machine_id or gone.dollars:
+                past_machines[gone.name] = PastMachine(
+                    provider=gone.provider,
+                    machine_id=gone.machine_id,
+                    kind=gone.kind,
+                    ordered_at=gone.planned_at,
+                    seen_at=gone.absent_at or self.charged_at,
+                    dollars=gone.dollars,
+                    traffic_dollars=gone.traffic_dollars,
+                    estimated_dollars=gone.estimated_dollars,
+                    minimum_dollars=gone.minimum_dollars,
+                )
         return replace(
             self,
             rentals=rentals,
@@ -416,4 +499,5 @@ class Ledger(StateRecord):
             past_traffic_dollars=self.past_traffic_dollars + sum(gone.traffic_dollars for gone in ended),
             past_estimated_dollars=self.past_estimated_dollars + sum(gone.estimated_dollars for gone in ended),
             past_kinds=kinds,
+            past_machines=past_machines,
         )

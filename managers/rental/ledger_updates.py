@@ -7,13 +7,23 @@
 An order without a response is never repeated: its machine is looked up by name until the lists would have to show it. A
 machine that has this cluster's name and is not in the ledger, because its order took effect late or another node sent
 it, is adopted. So every machine of the cluster is in the ledger, counts against all limits, and ends like any other.
-Machines with other names are not touched.
+Machines with other names are not touched. After a restore, that includes those of the cluster that made the backup.
 """
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
-from managers.rental.ledger import HOUR_S, MACHINE_PREFIX, AccountStatus, BadHost, Ledger, Rental, RentalPhase, Tunnel
+from managers.rental.ledger import (
+    HOUR_S,
+    MACHINE_PREFIX,
+    AccountStatus,
+    BadHost,
+    Ledger,
+    PastMachine,
+    Rental,
+    RentalPhase,
+    Tunnel,
+)
 from managers.rental.plan_edits import apply_plan_at_start
 from managers.rental.provider import SSH_PORT, ListedMachine, MachineOffer, MachineStatus
 from managers.rental.traffic_costs import FREE, TrafficCostMeter
@@ -53,6 +63,7 @@ def record_order_intent(
         planned_at=now,
         gpus=offer.gpus,
         deadline=deadline,
+        disk_dollars_per_hour=offer.disk_dollars_per_hour,
     )
     rental = apply_traffic_costs(rental, TrafficCostMeter.start(offer.traffic_price, now), now)
     if not ledger.rentals:
@@ -65,6 +76,8 @@ def record_order_accepted(ledger: Ledger, name: str, machine_id: str, now: float
     rental = ledger.rentals[name]
     if rental.phase is not RentalPhase.PLANNED:  # a listing has already shown the machine
         return ledger
+    if (account := ledger.account_status(rental.provider)).closed:
+        ledger = ledger.with_account(rental.provider, replace(account, closed_at=0.0, closed=""))
     starting = with_phase(rental, RentalPhase.STARTING, now)
     return ledger.with_rentals(replace(starting, machine_id=machine_id))
 
@@ -116,11 +129,14 @@ def reconcile_with_listing(
     recorded = [rental for rental in ledger.rentals.values() if rental.provider == provider]
     by_id = {rental.machine_id: rental for rental in recorded}
     by_name = {rental.name: rental for rental in recorded if not rental.machine_id}
-    own_machines = [machine for machine in machines if machine.name.startswith(ledger.name_prefix)]
+    prefixes = ledger.managed_prefixes
+    own_machines = [machine for machine in machines if machine.name.startswith(prefixes)]
     rentals = dict(ledger.rentals)
     for machine in own_machines:
         rental = by_id.get(machine.machine_id) or by_name.pop(machine.name, None)
-        rental = rental or _adopt_unknown_machine(rentals, machine, requested_at)
+        if rental is None:
+            age_s = _measure_age_s(ledger, machine, requested_at)
+            ledger, rental = _reopen(ledger, _adopt_unknown_machine(rentals, machine, age_s, requested_at))
         if ssh_address := machine.addresses.get(SSH_PORT):
             tunnel = rental.tunnel or Tunnel(node=ledger.node)
             rental = replace(rental, tunnel=replace(tunnel, address=one_line(ssh_address)))
@@ -135,19 +151,28 @@ def reconcile_with_listing(
     ]
     ledger = ledger.with_rentals(*(_mark_unlisted(rental, requested_at, lag_s) for rental in unlisted))
 
+    earlier_prefixes = () if len(prefixes) > 1 else ledger.earlier_prefixes
+    earlier_machines = [machine for machine in machines if machine.name.startswith(earlier_prefixes)]
+    ledger = _record_earlier_machines(ledger, earlier_machines, requested_at)
+
     account = ledger.account_status(provider)
-    clean_since = 0.0 if own_machines else account.clean_since or requested_at
-    others = list_other_machines(machines, ledger.name_prefix)
-    account = replace(account, listed_at=requested_at, clean_since=clean_since, trouble="", other_machines=others)
+    account = replace(
+        account,
+        listed_at=requested_at,
+        clean_since=0.0 if own_machines else account.clean_since or requested_at,
+        trouble="",
+        other_machines=list_other_machines(machines, prefixes),
+        earlier_machines=len(earlier_machines),
+    )
     return ledger.with_account(provider, account)
 
 
-def list_other_machines(machines: Sequence[ListedMachine], own_prefix: str | None) -> tuple[str, ...]:
-    """Describe the machines of an account that other clusters have rented. `own_prefix` begins this cluster's names."""
+def list_other_machines(machines: Sequence[ListedMachine], own_prefixes: tuple[str, ...] = ()) -> tuple[str, ...]:
+    """Describe the machines of an account that other clusters have rented."""
     others = [
         f"{one_line(machine.name, 60)} at {machine.provider} ({machine.dollars_per_hour:.2f} dollars per hour)"
         for machine in machines
-        if machine.name.startswith(MACHINE_PREFIX) and not (own_prefix and machine.name.startswith(own_prefix))
+        if machine.name.startswith(MACHINE_PREFIX) and not machine.name.startswith(own_prefixes)
     ]
     if len(others) > OTHER_MACHINES_MAX:
         return (*others[:OTHER_MACHINES_MAX], f"and {len(others) - OTHER_MACHINES_MAX} more")
@@ -198,7 +223,17 @@ def accrue_running_costs(ledger: Ledger, now: float, *, has_renter: bool = True)
 
 def estimate_current_costs(ledger: Ledger, now: float, *, has_renter: bool = True) -> Ledger:
     """Return the ledger to show people, charged up to `now`. Without a renter, all of that charge is an estimate."""
-    return accrue_running_costs(ledger, now, has_renter=has_renter) if ledger.rentals else ledger
+    if not ledger.rentals or now < ledger.charged_at:
+        return ledger
+    ledger = accrue_running_costs(ledger, now, has_renter=has_renter)
+
+    # A container that never starts leaves its disk. That is not stored, since the next listing shows whether it has.
+    def add_disk(rental: Rental) -> Rental:
+        dollars = rental.hourly_cost(now) * (now - rental.charged_until(now)) / HOUR_S
+        return replace(rental, dollars=rental.dollars + dollars, estimated_dollars=rental.estimated_dollars + dollars)
+
+    expired = (rental for rental in ledger.rentals.values() if rental.is_presumed_gone(now))
+    return ledger.with_rentals(*map(add_disk, expired))
 
 
 def apply_traffic_costs(rental: Rental, meter: TrafficCostMeter, now: float) -> Rental:
@@ -269,6 +304,7 @@ def _mark_listed(rental: Rental, machine: ListedMachine, at: float) -> Rental:
         rental,
         dollars=rental.dollars + max(0.0, at - charged_until) / HOUR_S * _billed_price(machine),
         estimated_dollars=0.0 if machine.status is MachineStatus.RUNNING else rental.estimated_dollars,
+        disk_dollars_per_hour=machine.loading_dollars_per_hour or 0.0,
         status_message=machine.status_message,
         machine_id=machine.machine_id,
         status=machine.status,
@@ -292,10 +328,9 @@ def _mark_unlisted(rental: Rental, at: float, lag_s: float) -> Rental:
     return replace(rental, absent_at=at)
 
 
-def _adopt_unknown_machine(names: Collection[str], machine: ListedMachine, at: float) -> Rental:
+def _adopt_unknown_machine(names: Collection[str], machine: ListedMachine, age_s: float, at: float) -> Rental:
     """Build a rental for a machine that the ledger lacks. If its name is already taken, it is to be destroyed."""
     is_duplicate = machine.name in names
-    age_s = 0.0 if machine.started_at is None else min(max(0.0, at - machine.started_at), UNKNOWN_S_MAX)
     return Rental(
         name=f"{machine.name}.{machine.machine_id}" if is_duplicate else machine.name,
         provider=machine.provider,
@@ -308,3 +343,50 @@ def _adopt_unknown_machine(names: Collection[str], machine: ListedMachine, at: f
         why="another machine has the same name" if is_duplicate else "",
         dollars=age_s / HOUR_S * _billed_price(machine),
     )
+
+
+def _measure_age_s(ledger: Ledger, machine: ListedMachine, at: float) -> float:
+    if machine.started_at is None:
+        return 0.0
+    age_s = ledger.account_status(machine.provider).provider_time(at) - machine.started_at
+    return min(max(0.0, age_s), UNKNOWN_S_MAX)
+
+
+def _find_past_name(ledger: Ledger, provider: str, machine_id: str, name: str) -> str | None:
+    """The key of a machine in `past_machines`, if it is there."""
+    for key, past in ledger.past_machines.items():
+        if past.provider == provider and (past.machine_id == machine_id or (key == name and not past.machine_id)):
+            return key
+    return None
+
+
+def _reopen(ledger: Ledger, adopted: Rental) -> tuple[Ledger, Rental]:
+    """If an adopted machine is already in the totals of past ones, move its cost from there to the rental."""
+    name = _find_past_name(ledger, adopted.provider, adopted.machine_id, adopted.name)
+    if name is None:
+        return ledger, adopted
+    past_machines = dict(ledger.past_machines)
+    past = past_machines.pop(name)
+    ledger = replace(
+        ledger,
+        past_machines=past_machines,
+        past_dollars=max(0.0, ledger.past_dollars - past.dollars),
+        past_traffic_dollars=max(0.0, ledger.past_traffic_dollars - past.traffic_dollars),
+        past_estimated_dollars=max(0.0, round(ledger.past_estimated_dollars - past.estimated_dollars, 9)),
+    )
+    return ledger, replace(adopted, dollars=max(adopted.dollars, past.dollars), minimum_dollars=past.minimum_dollars)
+
+
+def _record_earlier_machines(ledger: Ledger, machines: Sequence[ListedMachine], at: float) -> Ledger:
+    """Keep the bills open for the machines of a cluster whose backup was restored, for as long as they are listed."""
+    seen = {}
+    for machine in machines:
+        name = _find_past_name(ledger, machine.provider, machine.machine_id, machine.name)
+        if name is None:  # it was ordered after the backup
+            ordered_at = at - _measure_age_s(ledger, machine, at)
+            seen[f"{machine.name}.{machine.machine_id}"] = PastMachine(
+                provider=machine.provider, machine_id=machine.machine_id, ordered_at=ordered_at, seen_at=at, dollars=0
+            )
+        else:
+            seen[name] = replace(ledger.past_machines[name], machine_id=machine.machine_id, seen_at=at, is_final=False)
+    return replace(ledger, past_machines=ledger.past_machines | seen) if seen else ledger

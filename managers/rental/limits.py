@@ -1,7 +1,7 @@
 """Releases machines when the budget is spent, or when they are too many or too expensive. Pure.
 
 Machines drain while there is money left for it, and are destroyed at once when there is only just enough for that. All
-of them count at their full price with traffic, whatever their phase.
+of them count at their full price with traffic and a reserve for unreported costs, whatever their phase.
 """
 
 from itertools import accumulate, count
@@ -87,9 +87,15 @@ def order_runway_s(settings: RentalSettings, machines: int) -> float:
     return start_s + MINUTE_S * settings.drain_minutes + shutdown_reserve_s(settings, machines)
 
 
-def budget_runway_s(ledger: Ledger, more: float = 0.0) -> float:
-    """Return the seconds until the budget is used up. `more` adds to the present dollars per hour."""
-    rate = ledger.running_hourly_price + ledger.hourly_traffic_cost + more
+def budget_runway_s(ledger: Ledger) -> float:
+    """Return the seconds for which the budget surely lasts, although bills are late."""
+    rate = ledger.budgeted_hourly_cost
+    return ledger.spendable_dollars / rate * HOUR_S if rate else float("inf")
+
+
+def expected_runway_s(ledger: Ledger) -> float:
+    """Return the seconds until the budget is used up, if the bill shows nothing that the ledger lacks."""
+    rate = ledger.running_hourly_price + ledger.hourly_traffic_cost
     return ledger.unspent_dollars / rate * HOUR_S if rate else float("inf")
 
 

@@ -92,7 +92,8 @@ def _record_unproductive(ledger: Ledger, running: Sequence[Rental], faulty: int,
 
 def _record_failed_starts(ledger: Ledger, starting: Sequence[Rental], now: float) -> Ledger:
     """Count failed starts in a row, in the order of renting: the failures of a large batch all time out together."""
-    failed = [rental for rental in starting if rental.phase is RentalPhase.ENDING]
+    ended = (rental for rental in starting if rental.phase is RentalPhase.ENDING)
+    failed = [rental for rental in ended if not _lacked_tunnel_keys(rental, ledger.node)]
     joined = (rental.planned_at for rental in ledger.rentals.values() if rental.phase is RentalPhase.JOINED)
     latest = max(joined, default=0.0)
     count = sum(rental.planned_at >= latest for rental in failed)
@@ -100,6 +101,14 @@ def _record_failed_starts(ledger: Ledger, starting: Sequence[Rental], now: float
     return replace(
         penalize_hosts(ledger, failed, now), failed_starts=earlier + count, failed_at=now if count else ledger.failed_at
     )
+
+
+def _lacked_tunnel_keys(rental: Rental, renter: str) -> bool:
+    """Whether a working machine could not join, because only the node that ordered it can open its tunnel."""
+    if rental.tunnel is None or rental.status is not MachineStatus.RUNNING:
+        return False
+    is_adopted = not rental.wish
+    return rental.tunnel.node != renter or is_adopted
 
 
 def _apply_node_activity(rental: Rental, node: RentedNodeActivity | None, now: float) -> Rental:

@@ -58,7 +58,15 @@ def grant_allowance(
         dollars=dollars, at=now, spent_before=ledger.spent_dollars, request_id=request_id, chosen_plan=chosen_plan
     )
     plan = _merge_plan(chosen_plan, user_values)
+    ledger = _forbid_refunds(ledger)
     return replace(ledger, plan=plan, allowance=allowance, end_all_at=0.0, failure_reports=()).with_renting_resumed()
+
+
+def _forbid_refunds(ledger: Ledger) -> Ledger:
+    """Keep bills from lowering what was spent so far, since that would add to a new allowance."""
+    rentals = (replace(rental, minimum_dollars=rental.dollars) for rental in ledger.rentals.values())
+    past_machines = {name: replace(past, minimum_dollars=past.dollars) for name, past in ledger.past_machines.items()}
+    return replace(ledger.with_rentals(*rentals), past_machines=past_machines)
 
 
 def is_budget_restart(ledger: Ledger, dollars: float) -> bool:
@@ -87,6 +95,18 @@ def close_rental(ledger: Ledger, now: float) -> Ledger:
     if not ledger.is_exhausted:
         ledger = ledger.with_end(RentalEndCause.INTERRUPTED, "the rent command was interrupted", now)
     return replace(ledger, is_closed=True)
+
+
+def end_own_machines(ledger: Ledger, now: float) -> Ledger:
+    """Have this cluster's machines destroyed at once."""
+    return ledger if ledger.end_all_at else replace(ledger, end_all_at=now, ends_earlier_fleets=False)
+
+
+def end_all_fleets(ledger: Ledger, now: float) -> Ledger:
+    """Carry out `rent --end-all`, which also destroys the machines of a cluster whose backup was restored here."""
+    if ledger.earlier_fleets and ledger.managed_prefixes == (ledger.name_prefix,):
+        ledger = replace(ledger, trusted_from=max(now, ledger.trusted_from))  # earlier lists say nothing about them
+    return replace(ledger, end_all_at=now, ends_earlier_fleets=True)
 
 
 def apply_plan_at_start(ledger: Ledger, plan: RentalPlan) -> Ledger:

@@ -1,7 +1,7 @@
 """Provider: the interface to a service that rents out machines, its records, and the hardware that we require.
 
-p2p/rental has an adapter for each provider. No provider offers an idempotency key, so a machine is found again by its
-name, which is unique and chosen before the machine is ordered.
+p2p/rental has an adapter for each provider. Vast.ai has no idempotency key for orders, so a machine is found again by
+its name, which is unique and chosen before the machine is ordered.
 """
 
 from collections.abc import Mapping, Sequence
@@ -76,6 +76,7 @@ class MachineOffer:
     traffic_price: TrafficPrice = FREE
     hardware: OfferHardware = OfferHardware()
     is_pool: bool = False  # stands for many machines, so it can be ordered until it is refused
+    disk_dollars_per_hour: float = 0.0  # what it costs until somebody destroys it, if its container never runs
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,6 +111,17 @@ class ListedMachine:
     loading_dollars_per_hour: float | None = None  # what is billed until its container runs, if that is less
 
 
+@dataclass(frozen=True, slots=True)
+class MachineCharge:
+    """What a provider has billed for one machine in a period, which may since have been destroyed."""
+
+    machine_id: str
+    dollars: float  # for the machine, its disk and its traffic
+    traffic_dollars: float = 0.0
+    name: str = ""  # "" if the bill has no names
+    until: float = 0.0  # the end of the latest charge, on the provider's clock; only given with a name
+
+
 class ProviderError(RingriftError):
     """A call to a provider failed, and nothing is known of what it did: it may have taken effect."""
 
@@ -137,11 +149,18 @@ class Provider(Protocol):
     def name(self) -> str:
         """Name of the provider, as in the settings."""
 
+    @property
+    def responded_at(self) -> float | None:
+        """The time on the provider's clock (unix seconds) at its latest response; None if that did not say."""
+
     async def search_offers(self, search: OfferSearchCriteria) -> Sequence[MachineOffer]:
         """Suitable machines (`meets_requirements`) that could be rented now, the cheapest first."""
 
     async def list_machines(self) -> Sequence[ListedMachine]:
         """All machines of the account, in every state, whoever created them; an unreadable list raises."""
+
+    async def read_bill(self, since: float, until: float) -> Sequence[MachineCharge]:
+        """The charges for each machine of the account in a period of the provider's clock, widened to whole days."""
 
     async def rent(self, offer: MachineOffer, order: MachineLaunchSpec) -> str:
         """Rent a machine; returns its id.
@@ -156,7 +175,7 @@ class Provider(Protocol):
         """
 
     async def schedule_shutdown(self, machine_id: str, until: float) -> bool:
-        """Let the provider itself terminate the machine at a given time (unix seconds) unless this is called again.
+        """Let the provider itself terminate the machine at a time on its clock, unless this is called again.
 
         Returns False, and does nothing, where the provider cannot do that.
         """

@@ -1,8 +1,15 @@
-"""The ledger with which a restored cluster starts (docs/formats/backup.md). Pure."""
+"""The ledger with which a restored cluster starts (docs/formats/backup.md). Pure.
 
-from managers.rental.ledger import Ledger, RentalPhase
-from managers.rental.ledger_updates import accrue_running_costs, with_phase
-from managers.rental.limits import ALIVE, budget_runway_s
+The cluster that made the backup may still be running, as when its owner rehearses a restore. So the restored one gives
+its machines new names, and neither side adopts or destroys the other's. The earlier machines are counted, and are left
+to their deadlines unless the owner ends them with `rent --end-all`.
+"""
+
+import hashlib
+
+from managers.rental.ledger import Ledger
+from managers.rental.ledger_updates import accrue_running_costs
+from managers.rental.limits import expected_runway_s
 from managers.rental.spending_history import SpendingHistory
 from managers.rental.typed_replace import replace
 
@@ -13,24 +20,27 @@ NO_RENTER = "(restored)"  # matches no node, so the next renter waits for the pr
 def build_restored_ledger(ledger: Ledger | None, spending: SpendingHistory, cluster_id: str, now: float) -> Ledger:
     """Continue the ledger of a backup, or else its spending history; `cluster_id` is that of the old cluster.
 
-    It keeps the prefix of machine names, so machines that were ordered after the backup are found and ended too.
     Nothing is rented until a person confirms the budget, because the backup cannot know what was spent after it.
     """
     if ledger is None:
         prefix = max(spending.ledgers, key=lambda name: spending.ledgers[name], default=cluster_id[:8])
         ledger = Ledger(cluster=prefix, node=NO_RENTER)
     # The old cluster may have kept its machines until the budget ran out, and a machine outlives a lost cluster.
-    running_until = ledger.updated_at + max(EXPIRY_S, budget_runway_s(ledger))
+    running_until = ledger.updated_at + max(EXPIRY_S, expected_runway_s(ledger))
     renewed = (replace(rental, deadline=running_until) for rental in ledger.rentals.values())
-    ledger = accrue_running_costs(ledger.with_rentals(*renewed), now)
+    ledger = accrue_running_costs(ledger.with_rentals(*renewed), now, has_renter=False)
+    if ledger.rentals:
+        ledger = ledger.with_rentals_closed(*ledger.rentals.values())
 
-    unrecorded_dollars = max(0.0, spending.ledgers.get(ledger.cluster, 0.0) - ledger.spent_dollars)
-    alive = (rental for rental in ledger.rentals.values() if rental.phase in ALIVE)
-    ending = [with_phase(rental, RentalPhase.ENDING, now, "it cannot join the restored cluster") for rental in alive]
+    recorded_dollars = spending.ledgers.get(ledger.cluster, 0.0) - ledger.refunded_dollars
+    fleet = ledger.fleet or ledger.cluster
     return replace(
-        ledger.with_rentals(*ending),
+        ledger,
         node=NO_RENTER,
-        past_dollars=ledger.past_dollars + unrecorded_dollars,
+        fleet=hashlib.sha256(f"{fleet} {now}".encode()).hexdigest()[:8],
+        earlier_fleets=ledger.earlier_fleets | {fleet: now},
+        ends_earlier_fleets=False,
+        past_dollars=max(ledger.past_dollars, recorded_dollars),
         charged_at=max(now, ledger.charged_at),
         end_all_at=now,
     )

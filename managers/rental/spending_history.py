@@ -10,7 +10,7 @@ from typing import Annotated, Literal
 from pydantic import Field, ValidationError
 
 from managers.machine.node_folder import NodeFolder
-from managers.rental.ledger import Dollars
+from managers.rental.ledger import Dollars, Ledger
 from managers.state.records.base import StateRecord, Time
 from ringrift_core.storage import exists, make_folder, read_bounded, write_atomic
 
@@ -45,6 +45,13 @@ class SpendingHistory(StateRecord):
             least_needed = min(range(1, POINTS_MAX), key=lambda i: _interpolation_error(*points[i - 1 : i + 2]))
             del points[least_needed]
         return SpendingHistory(ledgers=ledgers, points=tuple(points))
+
+    def without_refunds(self, ledger: Ledger) -> "SpendingHistory":
+        """Return the history to show people, without the estimates that the providers' bills have taken back."""
+        dollars = max(ledger.spent_dollars, self.ledgers.get(ledger.cluster, 0.0) - ledger.refunded_dollars)
+        ledgers = {**self.ledgers, ledger.cluster: dollars}
+        total = round(sum(ledgers.values()), 4)
+        return SpendingHistory(ledgers=ledgers, points=tuple((at, min(spent, total)) for at, spent in self.points))
 
     def dollars_at(self, at: float) -> float | None:
         """The total at a time; None if nothing was ever spent, or the record begins too late."""

@@ -20,6 +20,7 @@ INSTALL_GB = 4.0  # downloaded once: the image, and PyTorch with its CUDA librar
 SHARD_BYTES_S = 30_000  # assumed traffic of one GPU's games, for their second copy and for trainers
 EXPECTED_GB_PER_HOUR = (PLAYER_BYTES_S + HELPER_BYTES_S + RUN_COPY_BYTES_S + SHARD_BYTES_S) * HOUR_S / GB  # each way
 UNMEASURED_GB_PER_HOUR = 3 * EXPECTED_GB_PER_HOUR  # a new machine fetches the nets of all games, and may train
+UNREPORTED_GB_PER_HOUR = 10.0  # each way; the budget has a reserve for this much that only a later bill will show
 PLAUSIBLE_BYTES_PER_S = 1.25e9  # 10 Gbit/s; limits what a false reading can take from the budget
 SMOOTHING_S = 900.0  # the measured rate is averaged over this time
 
@@ -41,6 +42,11 @@ class TrafficPrice(StateRecord):
     def expected_dollars_per_hour(self) -> float:
         """The cost of a typical machine's traffic."""
         return EXPECTED_GB_PER_HOUR * (self.download + self.upload)
+
+    @property
+    def reserve_dollars_per_hour(self) -> float:
+        """What the budget keeps back for traffic that a machine does not report."""
+        return UNREPORTED_GB_PER_HOUR * (self.download + self.upload)
 
 
 FREE = TrafficPrice()
@@ -78,7 +84,7 @@ class TrafficCostMeter(StateRecord):
         """The total cost up to a time."""
         return self.settled_dollars + self.dollars_per_hour * max(0.0, at - self.settled_at) / HOUR_S
 
-    def record(self, reading: TrafficReading) -> Self:
+    def record(self, reading: TrafficReading) -> "TrafficCostMeter":
         """Settle the cost up to a new reading, and update the estimated rate. An outdated reading is ignored."""
         previous = self.reading
         elapsed_s = reading.at - self.settled_at
@@ -98,7 +104,8 @@ class TrafficCostMeter(StateRecord):
                 rate += min(1.0, elapsed_s / SMOOTHING_S) * (measured * HOUR_S / elapsed_s - rate)
 
         rate = max(rate, self.price.expected_dollars_per_hour)
-        return replace(self, settled_dollars=total, settled_at=reading.at, dollars_per_hour=rate, reading=reading)
+        meter: TrafficCostMeter = self
+        return replace(meter, settled_dollars=total, settled_at=reading.at, dollars_per_hour=rate, reading=reading)
 
     def _cost(self, received_bytes: int, sent_bytes: int, elapsed_s: float) -> float:
         limit = PLAUSIBLE_BYTES_PER_S * elapsed_s

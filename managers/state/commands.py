@@ -163,6 +163,7 @@ class Invite(StateRecord):
     origin: GuestOrigin
     public_key: PublicKey
     expires_at: Expiry
+    begins_rental: bool = optional_field(default=False)  # for the first machine of a rental; gains count from it
 
 
 class SetWithdrawal(StateRecord):

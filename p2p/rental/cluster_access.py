@@ -70,7 +70,7 @@ class LiveClusterAdapter:
         view = build_cluster_view(self._node.state, self._node.settings, self._observe(), self.find_join_problem())
         return replace(view, uses_tunnels=self.join_route.uses_tunnels)
 
-    async def create_join_token(self, for_s: float, *, begins_rental: bool = False) -> tuple[str, str]:  # noqa: ARG002
+    async def create_join_token(self, for_s: float, *, begins_rental: bool = False) -> tuple[str, str]:
         """Invite a new node for `for_s` seconds, and return its name and its join token."""
         if problem := self.find_join_problem():
             raise RingriftError(problem)
@@ -78,7 +78,7 @@ class LiveClusterAdapter:
         contacts = self._list_contacts()
         until = self._node.clock() + for_s
         record, token = create_join_token(self._node.state, contacts, until, rented=True, tls=tls)
-        await self._write_command(record)
+        await self._write_command(record.model_copy(update={"begins_rental": begins_rental}))
         return record.node, token
 
     async def drain(self, node: str) -> bool:

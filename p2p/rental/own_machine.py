@@ -14,9 +14,10 @@ import sys
 import time
 from collections.abc import Mapping
 from contextlib import suppress
-from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from http.client import HTTPException
 from pathlib import Path
-from urllib.parse import urlsplit
+from urllib.error import HTTPError
+from urllib.request import Request, urlopen
 
 URLS = {"vast": "https://console.vast.ai", "runpod": "https://api.runpod.io/v2"}
 URL = "RENTAL_URL"  # variable with another address of the provider
@@ -93,24 +94,22 @@ def self_destruct(environment: Mapping[str, str]) -> str:
         return "this machine has no API key from its provider"
     machine = environment[IDENTITIES[provider][0]]
     key = get_api_key(environment, provider)
-    url = urlsplit(environment.get(URL) or URLS[provider])
+    url = environment.get(URL) or URLS[provider]
+    headers = {"Authorization": f"Bearer {key}", "Content-Type": "application/json", "User-Agent": USER_AGENT}
     faults = []
     for method, path, body in CALLS[provider]:
-        connect = HTTPSConnection if url.scheme == "https" else HTTPConnection
-        connection = connect(url.netloc, timeout=TIMEOUT_S)
-        content = None if body is None else json.dumps(body)
+        content = None if body is None else json.dumps(body).encode()
+        request = Request(url + path.format(machine), content, headers, method=method)  # noqa: S310 - from the order
         try:
-            headers = {"Authorization": f"Bearer {key}", "Content-Type": "application/json", "User-Agent": USER_AGENT}
-            connection.request(method, url.path + path.format(machine), content, headers)
-            response = connection.getresponse()
-            refused = b'"success":false' in response.read(RESPONSE_BYTES).replace(b" ", b"")
-            if response.status in (200, 204) and not refused:
-                return ""
+            with urlopen(request, timeout=TIMEOUT_S) as response:  # noqa: S310
+                if b'"success":false' not in response.read(RESPONSE_BYTES).replace(b" ", b""):
+                    return ""
             faults.append(f"{method}: status {response.status}")
+        except HTTPError as error:
+            error.close()
+            faults.append(f"{method}: status {error.code}")
         except (OSError, HTTPException) as error:
-            faults.append(f"{method}: {type(error).__name__}")
-        finally:
-            connection.close()
+            faults.append(f"{method}: {type(getattr(error, 'reason', error)).__name__}")
     return ", ".join(faults)
 
 

@@ -6,12 +6,13 @@ The ledger is only replaced atomically, between two awaits, so orders may be und
 
 import asyncio
 import logging
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from typing import Protocol
 
 from managers.rental import actions, deadlines, ledger_updates
-from managers.rental.auto_scaling import CLOSED_S, NO_OFFERS, AutoScaler, count_useful_machines
+from managers.rental.auto_scaling import NO_OFFERS, AutoScaler, count_useful_machines
+from managers.rental.billing import bills, clock_steps
 from managers.rental.cluster_view import ClusterView
 from managers.rental.gain_tracking import follow_gains, needs_final_tests
 from managers.rental.ledger import Ledger, Rental, RentalPhase, Tunnel
@@ -42,15 +43,17 @@ from managers.rental.typed_replace import replace
 from managers.runtime.condition import Condition, ConditionType
 from managers.state.printable_line import one_line
 from p2p.rental.concurrency import run_concurrently
-from p2p.rental.offers import explain_no_offers, fetch_offers
+from p2p.rental.offers import OfferCache
 from p2p.rental.providers.refusals import RefusalTracker
+from p2p.rental.renter_reports import find_account_conditions, log_ledger_changes
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from ringrift_core.errors import RingriftError, StorageError
 
 POLL_S = 30.0  # time between two polls of all machines
 SWEEP_S = 300.0  # time between two listings while nothing is rented or wanted
-REFUSALS_MAX = 10  # a check gives up after this many refused orders in a row
-BATCH = 20  # the offers and the demand are read again after this many orders
+BILL_S = 20.0  # the longest time for which reading a bill delays a poll
+REFUSALS_MAX = 10  # a check gives up on a provider after this many refused orders in a row
+BATCH = 20  # the demand is read again after this many orders
 ORDERING_S = 660.0  # a check stops ordering after this time; with its last order it must fit service.STEP_S
 UPKEEP_S = 120.0  # after this time, a poll leaves its remaining calls to the next poll
 PROVIDER_CALLS = 8  # concurrent calls to a provider; they queue for its rate limit
@@ -74,8 +77,8 @@ class RenterClusterProtocol(Protocol):
     def view(self) -> ClusterView:
         """The nodes of rented machines, and whether there is work for more."""
 
-    async def create_join_token(self, for_s: float) -> tuple[str, str]:
-        """Invite a new node for `for_s` seconds, and return its name and its join token."""
+    async def create_join_token(self, for_s: float, *, begins_rental: bool = False) -> tuple[str, str]:
+        """Invite a node for `for_s` seconds; return its name and join token. Gains count from a rental's beginning."""
 
     async def drain(self, node: str) -> bool:
         """Give a node no new jobs and have others copy its files; True when that is done. Repeat it until then."""
@@ -124,6 +127,7 @@ class Renter:
         self._storing = asyncio.Lock()
         self._stored: Ledger | None = None
         self._scaling = AutoScaler(settings)
+        self._offers = OfferCache(providers, clock)
 
         used_providers = {rental.provider for rental in ledger.rentals.values()}
         used_providers.update(request.provider for request in ledger.plan.machines)
@@ -132,9 +136,9 @@ class Renter:
         self.ledger = deadlines.assume_deadlines(ledger, settings)
         self._watched_at = ledger.charged_at or clock()
         self._next_deadline: float | None = None  # what a renewal grants; None before the first poll
-        self._refusals = 0  # consecutive refused orders in the present check
+        self._has_listed = False  # until then, the time since the ledger was stored may come from a wrong clock
+        self._refusals = Counter[str]()  # consecutive refused orders in the present check, by provider
         self._refused = RefusalTracker()
-        self._uses_tunnels = False  # in the present check
         self._refusal = ""  # why the latest order was refused; "" if it was not
         self._error = ""  # the error that prevents renting in the present check
         self._recent_errors = deque(("", ""), maxlen=2)  # errors of the last two checks; one alone raises no alarm
@@ -156,6 +160,7 @@ class Renter:
         """Rent more machines if they are wanted and allowed; without a budget only say which."""
         self.would_rent = ()
         if not self._cluster.holds_renter_role():
+            self.waits = "this node is waiting for the cluster to renew its renter role"
             return
         cluster = self._cluster.view()
         now = self._clock()
@@ -163,15 +168,16 @@ class Renter:
         to_resume = self._scaling.machines_to_resume(self.ledger, cluster)
         await run_concurrently(to_resume, self._undrain_machine, NODE_CALLS)
 
-        count, self.waits = self._scaling.decide_scale_up(self.ledger, cluster, now)
+        count, reason = self._scaling.decide_scale_up(self.ledger, cluster, now)
+        self.waits = reason or self.waits or "searching for offers"  # the last reason stands while offers are read
         self.useful = count_useful_machines(self.ledger, cluster)
-        self._refusals = 0
-        self._uses_tunnels = cluster.uses_tunnels
-        self._error = cluster.join_problem if self.waits == cluster.join_problem else ""
+        self._refusals.clear()
+        self._error = cluster.join_problem if reason == cluster.join_problem else ""
         try:
             if count:
                 await self._refresh_machine_lists(age_s=2 * self.ledger.listing_allowance_s)
-                await self._rent_machines(count, now + ORDERING_S)
+                await self._rent_machines(count, now + ORDERING_S, uses_tunnels=cluster.uses_tunnels)
+                self.waits = self.waits or self._scaling.count_rentable_machines(self.ledger, cluster, self._clock())[1]
                 if self._refused.latest_error and not self._error and not self.ledger.rentals:
                     self._error = f"no order has succeeded; the latest was refused: {self._refused.latest_error}"
                     self.waits = one_line(self._error)
@@ -181,49 +187,30 @@ class Renter:
         self.ledger = end_stalled_trial(self.ledger, self._refusal or self.waits, self._settings, self._clock())
         self._recent_errors.append(self._error if self.ledger.plan.budget_dollars else "")
 
-    async def _fetch_all_offers(self) -> list[MatchedOffer]:
-        offers = list[MatchedOffer]()
-        for request in self.ledger.plan.machines:
-            provider = self._providers.get(request.provider)
-            if provider is None:
-                continue
-            try:
-                offers += await fetch_offers(provider, request, uses_tunnels=self._uses_tunnels)
-            except ProviderError as error:
-                self._error = f"cannot list offers from {request.provider}: {error}"
-                logger.warning("%s", self._error)
-        return offers
-
-    async def _rent_machines(self, count: int, deadline: float) -> None:
+    async def _rent_machines(self, count: int, deadline: float, *, uses_tunnels: bool) -> None:
         """Rent the best machines that are allowed, or only name them if no budget is set."""
         while count and self._may_order(deadline):
             plan = self.ledger.plan
             if plan.budget_dollars and (hold := explain_plan_hold(self.ledger, self._settings)):
                 self.waits = hold
                 return
-            choices = await self._fetch_all_offers()
+            choices, self._error = await self._offers.fetch(plan.machines, uses_tunnels=uses_tunnels)
             if self.ledger.plan != plan:  # the offers may be for other machines
                 continue
             if not plan.budget_dollars:
                 self.would_rent = tuple(self._scaling.preview_offers(self.ledger, choices, count, self._clock()))
                 self.waits = "no budget is set, so this is a dry run"
                 return
-            if not choices and not self._error:
-                self.waits = await self._explain_no_offers()
+            if not choices:
+                causes = (self._error,) if self._error else (NO_OFFERS, await self._offers.explain_no_offers())
+                self.waits = "; ".join(filter(None, causes))
                 return
             choices = [choice for choice in choices if not self._refused.is_avoided(choice.offer, self._clock())]
             ordered = await self._rent_batch(choices, min(count, BATCH), deadline)
             if not ordered:
+                self.waits = self._error or self.waits
                 return
             count -= ordered
-
-    async def _explain_no_offers(self) -> str:
-        requests = [request for request in self.ledger.plan.machines if request.provider in self._providers]
-        causes = [
-            await explain_no_offers(self._providers[request.provider], request, uses_tunnels=self._uses_tunnels)
-            for request in requests
-        ]
-        return "; ".join(filter(None, (NO_OFFERS, *causes)))
 
     async def _rent_batch(self, choices: list[MatchedOffer], count: int, deadline: float) -> int:
         """Order up to `count` machines; returns how many. The limits may change while an order is under way."""
@@ -245,24 +232,27 @@ class Renter:
                 break
 
             is_rented = await self._rent(choice)
-            if is_rented:
-                ordered += 1
-                self._refusals = 0
-            else:
-                self._refusals += 1
+            provider = choice.request.provider
+            ordered += is_rented
+            self._refusals[provider] = 0 if is_rented else self._refusals[provider] + 1
             if not (is_rented and choice.offer.is_pool):
                 choices.remove(choice)
+                self._offers.discard(choice)
         return ordered
 
     def _explain_order_hold(self, provider: str) -> str:
+        if self._refusals[provider] >= REFUSALS_MAX:
+            return self._refusal or f"{provider} has refused {REFUSALS_MAX} orders in a row"
         return explain_order_hold(self.ledger, provider, self._settings)
 
     def _may_order(self, deadline: float) -> bool:
-        return self._refusals < REFUSALS_MAX and self._clock() < deadline and self._cluster.holds_renter_role()
+        return self._clock() < deadline and self._cluster.holds_renter_role()
 
     async def _rent(self, choice: MatchedOffer) -> bool:
         """Order one machine. Return False only if it is certain that none was created."""
-        node, token = await self._cluster.create_join_token(INVITED_S + 60 * self._settings.start_minutes)
+        invited_s = INVITED_S + 60 * self._settings.start_minutes
+        begins_rental = self.ledger.gains is None and not self.ledger.rentals  # an empty fleet alone ends no rental
+        node, token = await self._cluster.create_join_token(invited_s, begins_rental=begins_rental)
         name = self.ledger.machine_name(node)
         offer = choice.offer
         order = self._build_order(choice.request, name, token)
@@ -327,20 +317,7 @@ class Renter:
                 remedy="Fix the cause; renting is retried automatically.",
                 node=ledger.node,
             )
-
-        for provider, account in ledger.accounts.items():
-            is_refusing = self._clock() - account.closed_at < 2 * CLOSED_S  # the next attempt follows after CLOSED_S
-            listing_error = "" if ledger.rentals else account.trouble
-            error = account.closed if is_refusing else listing_error
-            if error:
-                yield Condition(
-                    type=ConditionType.PROVIDER_UNAVAILABLE,
-                    message=f"no machines can be rented from {provider}",
-                    detail=error,
-                    remedy="if no other cause is named, check the API key and the credit of the account",
-                    node=ledger.node,
-                    subject=provider,
-                )
+        yield from find_account_conditions(ledger, self._clock())
 
     # ---- RENTAL_PROOF ----
 
@@ -378,7 +355,9 @@ class Renter:
         now = self._clock()
         pause_s = now - self._watched_at - 2 * poll_interval_s(self._settings) - before.listing_allowance_s
         ledger = ledger_updates.accrue_running_costs(before, now)
-        ledger = deadlines.release_expired(deadlines.assume_deadlines(ledger, self._settings), now, pause_s)
+        ledger = deadlines.assume_deadlines(ledger, self._settings)
+        if self._has_listed:
+            ledger = deadlines.release_expired(ledger, now, pause_s)
         ledger = extend_deadlines_after_pause(ledger, pause_s, now)
         self._watched_at = now
         cluster = self._cluster.view()
@@ -390,8 +369,7 @@ class Renter:
         ledger = release_over_limits(ledger, self._settings, now)
         self._next_deadline = deadlines.next_deadline(ledger, self._settings)
         self.ledger = deadlines.postpone_deadlines(ledger, self._next_deadline, now)
-        self._log_phase_changes(before)
-        self._log_proof_results(before)
+        log_ledger_changes(before, self.ledger)
         try:
             await self.save_ledger()
         except StorageError as error:  # machines must still be destroyed
@@ -425,7 +403,7 @@ class Renter:
         Store the ledger before telling the machine.
         """
         rental = self.ledger.rentals.get(self.ledger.machine_name(node))
-        if rental is None or self._next_deadline is None:
+        if rental is None or self._next_deadline is None or not self._has_listed:
             return None
         deadline = deadlines.current_deadline(rental, self._next_deadline)
         if rental.phase is RentalPhase.STARTING and deadlines.is_listed(self.ledger, rental):
@@ -457,9 +435,11 @@ class Renter:
 
     async def _refresh_machine_lists(self, age_s: float = 0.0) -> None:
         """Read the machine lists that are older than `age_s`. An unused account is read only every SWEEP_S."""
-        ledger = self.ledger
         now = self._clock()
+        ledger = self.ledger = clock_steps.leave_the_future(self.ledger, now)
         wants_machines = bool(ledger.plan.machines) and not ledger.end_all_at
+        awaits_bill = any(not past.is_final for past in ledger.past_machines.values())
+        is_in_use = bool(ledger.rentals) or wants_machines or awaits_bill
         async with asyncio.TaskGroup() as tasks:
             for name, provider in self._providers.items():
                 account = ledger.account_status(name)
@@ -467,7 +447,7 @@ class Renter:
                     continue
                 known_since = max(account.clean_since, ledger.trusted_from)  # lists before that prove nothing
                 is_quiet = account.listed_at - known_since > self._settings.lag_seconds
-                if ledger.rentals or wants_machines or not is_quiet or now - account.listed_at >= SWEEP_S:
+                if is_in_use or not is_quiet or now - account.listed_at >= SWEEP_S:
                     tasks.create_task(self._refresh_machine_list(name, provider, now))
 
     async def _refresh_machine_list(self, name: str, provider: Provider, now: float) -> None:
@@ -480,9 +460,34 @@ class Renter:
         except ProviderError as error:
             logger.warning("cannot list the machines at %s: %s", name, error)
             self.ledger = ledger_updates.record_listing_error(self.ledger, name, one_line(str(error)))
+            return
+        if (provider_time := provider.responded_at) is not None:
+            self.ledger, step_s = clock_steps.follow_provider_clock(
+                self.ledger, name, provider_time, now, self._clock()
+            )
+            if step_s:
+                logger.warning(
+                    "this node's clock has stepped by %+.0f s against %s's, which costs follow", step_s, name
+                )
+                self._watched_at = min(now, self._watched_at + step_s)
+        self._has_listed = True
+        self.ledger = ledger_updates.reconcile_with_listing(
+            self.ledger, name, machines, now, self._settings.lag_seconds
+        )
+        if bills.is_bill_due(self.ledger, name, self._settings, now):
+            await self._read_bill(name, provider)
+
+    async def _read_bill(self, name: str, provider: Provider) -> None:
+        now = self._clock()
+        try:
+            async with asyncio.timeout(BILL_S + self.ledger.listing_allowance_s):
+                charges = await provider.read_bill(*bills.choose_bill_period(self.ledger, name, now))
+        except (ProviderError, TimeoutError) as error:
+            reason = one_line(str(error)) or "no response"
+            logger.warning("cannot read the bill at %s: %s", name, reason)
+            self.ledger = bills.record_bill_error(self.ledger, name, reason)
         else:
-            lag_s = self._settings.lag_seconds
-            self.ledger = ledger_updates.reconcile_with_listing(self.ledger, name, machines, now, lag_s)
+            self.ledger = bills.apply_bill(self.ledger, name, charges, now, self._settings.lag_seconds)
 
     async def _destroy_all(self, provider: Provider, rentals: Sequence[Rental]) -> None:
         """Destroy machines in bulk where possible; those that survive it are also destroyed one by one."""
@@ -538,8 +543,9 @@ class Renter:
 
     async def _schedule_shutdown(self, rental: Rental, until: float) -> bool:
         """Set the time at which the provider stops a machine. Return whether it will."""
+        stop_at = self.ledger.account_status(rental.provider).provider_time(until)
         try:
-            is_scheduled = await self._providers[rental.provider].schedule_shutdown(rental.machine_id, until)
+            is_scheduled = await self._providers[rental.provider].schedule_shutdown(rental.machine_id, stop_at)
         except ProviderError as error:
             logger.warning("could not set the stop time of %s: %s", rental.name, error)
             return False
@@ -551,17 +557,3 @@ class Renter:
             await self._cluster.remove_node(node)
         except RingriftError as error:  # the leader forgets it later, because it is silent
             logger.info("rented machine %s has not been removed from the cluster yet: %s", node, error)
-
-    def _log_proof_results(self, before: Ledger) -> None:
-        for provider, proof in self.ledger.proofs.items():
-            logged_count = len(before.proofs[provider].results) if provider in before.proofs else 0
-            for result in proof.results[logged_count:]:
-                logger.info("proof at %s, step %s: %s (%s)", provider, result.step, result.outcome, result.detail)
-
-    def _log_phase_changes(self, before: Ledger) -> None:
-        for name in before.rentals.keys() | self.ledger.rentals.keys():
-            old = before.rentals.get(name)
-            new = self.ledger.rentals.get(name)
-            if new is None or old is None or old.phase is not new.phase:
-                reason = f": {new.why}" if new and new.why else ""
-                logger.info("%s is %s%s", name, "gone" if new is None else new.phase, reason)

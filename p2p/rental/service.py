@@ -165,6 +165,7 @@ class RentalService:
 
     async def _scale_up(self) -> None:
         if self.renter is not None and self.package is not None and not self._has_tried_ptx:
+            self.renter.waits = "compiling the CUDA kernels for the machines, which takes a few minutes once"
             await self._add_ptx_to_package()
         if self.renter is not None:
             await self.renter.scale_up()

@@ -8,9 +8,8 @@ from managers.rental.cluster_view import ClusterView
 from managers.rental.cost_report import is_all_destroyed
 from managers.rental.ledger import Ledger
 from managers.rental.ledger_updates import RenterRoleGrant, list_other_machines, take_over_ledger
-from managers.rental.plan_edits import apply_plan_for_rent
+from managers.rental.plan_edits import apply_plan_for_rent, end_all_fleets
 from managers.rental.provider import MachineLaunchSpec
-from managers.rental.typed_replace import replace
 from managers.runtime.clock import SteadyClock
 from p2p.auth.token_credentials import SecretToken
 from p2p.rental.ledger_file import LedgerFile
@@ -31,9 +30,9 @@ class OfflineClusterStub:
         """A cluster without nodes."""
         return ClusterView()
 
-    async def create_join_token(self, for_s: float) -> tuple[str, str]:
+    async def create_join_token(self, for_s: float, *, begins_rental: bool = False) -> tuple[str, str]:
         """Raise InvariantError, since a stopped node must not rent."""
-        raise InvariantError(f"a machine is rented while all end ({for_s:.0f} s)")
+        raise InvariantError(f"a machine is rented while all end ({for_s:.0f} s, {begins_rental=})")
 
     async def drain(self, node: str) -> bool:
         """Report the drain as done, since no other node can copy the files."""
@@ -74,7 +73,7 @@ async def destroy_all_machines(
     """
     if missing := {rental.provider for rental in ledger.rentals.values()} - keys.keys():
         raise RingriftError(f"machines are rented from {', '.join(sorted(missing))}, but no matching API key is set")
-    clock = SteadyClock()
+    clock = SteadyClock(at_least=ledger.updated_at)  # as the node's clock, which may be ahead of the machine's
     async with AsyncExitStack() as stack:
         providers = {
             name: await stack.enter_async_context(open_provider_client(name, key, clock, settings.provider_urls[name]))
@@ -82,7 +81,7 @@ async def destroy_all_machines(
         }
         grant = RenterRoleGrant(ledger.node, ledger.grant, before=-1)  # another node may have rented since
         ledger = take_over_ledger(ledger, grant, settings.plan, clock(), settings.lag_seconds)
-        ledger = replace(ledger, end_all_at=clock())
+        ledger = end_all_fleets(ledger, clock())
         renter = Renter(settings, providers, OfflineClusterStub(), order_builder_that_raises, save, clock, ledger)
         while not is_all_destroyed(renter.ledger, providers, settings.proof_seconds):
             await renter.manage_machines()
@@ -96,7 +95,7 @@ async def find_other_machines(settings: RentalSettings, keys: Mapping[str, Secre
     names = list[str]()
     for name, key in keys.items():
         async with open_provider_client(name, key, SteadyClock(), settings.provider_urls[name]) as provider:
-            names += list_other_machines(await provider.list_machines(), own_prefix=None)
+            names += list_other_machines(await provider.list_machines())
     return names
 
 

@@ -8,6 +8,7 @@ from functools import partial
 from managers.rental.provider import (
     AccountBlockedError,
     ListedMachine,
+    MachineCharge,
     MachineLaunchSpec,
     MachineOffer,
     MachineStatus,
@@ -29,7 +30,12 @@ STATUSES = {
     State.FAILED: MachineStatus.FAILED,
     State.LOST: MachineStatus.UNKNOWN,
 }
-REFUSALS = {CallFault.BUSY: OrderRefusedError, CallFault.TAKEN: OfferGoneError, CallFault.CLOSED: AccountBlockedError}
+REFUSALS = {
+    CallFault.BUSY: OrderRefusedError,
+    CallFault.TAKEN: OfferGoneError,
+    CallFault.CLOSED: AccountBlockedError,
+    CallFault.GPU_LIMIT: AccountBlockedError,
+}
 
 
 async def no_time(_seconds: float) -> None:
@@ -49,6 +55,7 @@ class Account:
         self._wait = wait
         self._ends = ends
         self.is_key_revoked = False
+        self.responded_at = None
 
     async def search_offers(self, wish: OfferSearchCriteria) -> list[MachineOffer]:
         hosts = await self._ask(self.market.offers)
@@ -60,6 +67,16 @@ class Account:
 
     async def list_machines(self) -> list[ListedMachine]:
         return [self._machine(it) for it in await self._ask(self.market.machines)]
+
+    async def read_bill(self, since: float, until: float) -> list[MachineCharge]:
+        def read() -> list[MachineCharge]:
+            now = self.market.clock()
+            return [
+                MachineCharge(it.machine_id, it.dollars, it.traffic_dollars, it.order.name, min(now, it.ended_at))
+                for it in self.market.bill(since, until)
+            ]
+
+        return await self._ask(read)
 
     async def rent(self, offer: MachineOffer, order: MachineLaunchSpec) -> str:
         rented = await self._ask(lambda: self.market.rent(offer.offer_id, order, spot=offer.spot))
@@ -90,7 +107,9 @@ class Account:
             if error.fault in {CallFault.LOST, CallFault.CUT}:
                 await self._wait(30.0)
             raise REFUSALS.get(error.fault, ProviderError)(str(error.fault)) from None
+        responded_at = self.market.clock()
         await self._wait(1.0)
+        self.responded_at = responded_at
         return found
 
     def _offer(self, host: Host, wish: OfferSearchCriteria) -> MachineOffer:
@@ -106,6 +125,7 @@ class Account:
             host.host,
             traffic_price=host.traffic_price,
             hardware=host.hardware,
+            disk_dollars_per_hour=price * self.market.habits.disk,
         )
 
     def _machine(self, it: RentedMachine) -> ListedMachine:
@@ -126,7 +146,7 @@ class Account:
 
 
 class RateLimitedAccount(Account):
-    """An account with the rate limits, pages and bulk deletion of Vast.ai, in the time of the event loop."""
+    """An account with Vast.ai's rate limits, search quota, pages and bulk deletion, in the time of the event loop."""
 
     def __init__(self, market: Market):
         super().__init__(market, ends=False)
@@ -134,12 +154,15 @@ class RateLimitedAccount(Account):
 
     async def search_offers(self, wish: OfferSearchCriteria) -> list[MachineOffer]:
         await self._take_turn(vast.OFFERS)
-        return (await super().search_offers(wish))[: vast.OFFERS_MAX]
+        offers = (await super().search_offers(wish))[: vast.OFFERS_MAX]
+        await self._ask(partial(self.market.count_search_rows, len(offers)))
+        return offers
 
     async def list_machines(self) -> list[ListedMachine]:
         machines = await super().list_machines()
         for _ in range(0, len(machines) or 1, vast.PAGE):
             await self._take_turn(vast.MACHINES)
+        self.responded_at = self.market.clock()  # of the last page
         return machines
 
     async def rent(self, offer: MachineOffer, order: MachineLaunchSpec) -> str:

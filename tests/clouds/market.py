@@ -15,9 +15,9 @@ own words, such as pages, headers and odd values, belongs to the servers.
 """
 
 import random
-from collections import defaultdict, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from itertools import count
 from math import inf
@@ -27,6 +27,8 @@ from managers.rental.provider import MachineLaunchSpec, OfferHardware
 from managers.rental.traffic_costs import FREE, TrafficPrice
 
 HOUR = 3600.0
+DAY = 24 * HOUR
+SEARCH_ROWS_MAX = 20_000  # Vast.ai's daily quota
 MODERN = OfferHardware(
     8.9, gpu_memory_gb=24, memory_gb=64, disk_gb=500, download_mbit=500, upload_mbit=500, reliability=0.99
 )
@@ -63,6 +65,8 @@ class CallFault(StrEnum):
     TAKEN = "taken"  # somebody else has the machine now
     HALF_MADE = "half-made"  # an order is refused, and yet there is a stopped machine that costs its disk
     CLOSED = "closed"  # no money left, or a refused key
+    QUOTA = "search quota"  # the day's rows of search results are used up
+    GPU_LIMIT = "GPU limit"  # the account runs as many GPUs as it may
     UNKNOWN = "unknown"  # there is no such machine
     IGNORED = "ignored"  # the answer says that it was done, and it was not; raises nothing
 
@@ -98,6 +102,7 @@ class Host:
     dearer: float = 1.0  # factor between the price that is offered and the one that is charged
     hardware: OfferHardware = MODERN
     traffic_price: TrafficPrice = FREE
+    offered_s: float = 30 * DAY  # until its offer ends
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,6 +118,7 @@ class MarketTimings:
     lost_h: float = inf  # mean time until a host is lost
     trouble: float = 0.0  # share of calls that have a random fault
     disk: float = 0.05  # share of the price that a machine costs while it does not run
+    billed_s: float = 0.0  # the bill is updated at this interval; 0: at once
 
 
 @dataclass(slots=True)
@@ -150,7 +156,11 @@ class Market:
         self.habits = habits
         self.every: dict[str, RentedMachine] = {}  # all machines ever, for the bill
         self.closed = False  # no order succeeds: there is no money
-        self._clock = clock
+        self.gpus_max = inf  # that the account may run at a time
+        self.search_rows = Counter[int]()  # by UTC day
+        self.clock = clock
+        self._bill: list[RentedMachine] = []
+        self._billed_at = -inf
         self._by_host: dict[str, RentedMachine] = {}  # machines that have not been destroyed
         self._rng = random.Random(seed)
         self._numbers = count(1000)
@@ -163,6 +173,25 @@ class Market:
         self._fault("offers")
         return [it for it in self.hosts.values() if it.host not in self._by_host]
 
+    def count_search_rows(self, rows: int) -> None:
+        """Take the rows of a search from the day's quota."""
+        day = int(self.clock() // DAY)
+        if self.search_rows[day] >= SEARCH_ROWS_MAX:
+            raise MarketError(CallFault.QUOTA)
+        self.search_rows[day] += rows
+
+    def bill(self, since: float, until: float) -> list[RentedMachine]:
+        """The machines that have cost something on the days of a period, as they were at the bill's latest update."""
+        self._fault("bill")
+        now = self.clock()
+        if now - self._billed_at >= self.habits.billed_s:
+            self._catch_up()
+            self._billed_at = now
+            self._bill = (
+                [replace(it) for it in self.every.values()] if self.habits.billed_s else list(self.every.values())
+            )
+        return [it for it in self._bill if it.dollars and it.ended_at >= since - since % DAY and it.made_at <= until]
+
     def rent(self, host: str, order: MachineLaunchSpec, *, spot: bool = False) -> RentedMachine:
         """Rent the machine of a host."""
         fault = self._fault("rent")
@@ -170,6 +199,8 @@ class Market:
             raise MarketError(CallFault.CLOSED)
         if host not in self.hosts or host in self._by_host:
             raise MarketError(CallFault.TAKEN)
+        if self.gpus_max < inf and self.hosts[host].gpus + self._count_gpus() > self.gpus_max:
+            raise MarketError(CallFault.GPU_LIMIT)
         machine = self._make(self.hosts[host], order, spot=spot, late=fault is CallFault.LOST)
         if fault is CallFault.HALF_MADE:
             machine.state, machine.to_come = State.STOPPED, []
@@ -181,7 +212,7 @@ class Market:
     def machines(self) -> list[RentedMachine]:
         """The machines as the provider lists them: new ones are missing for a while, destroyed ones still there."""
         self._fault("machines")
-        now = self._clock()
+        now = self.clock()
         self._catch_up()
         return [it for it in self.every.values() if it.listed_at <= now < it.forgotten_at]
 
@@ -190,7 +221,7 @@ class Market:
         fault = self._fault("destroy")
         machine = self._existing(machine_id)
         if fault is not CallFault.IGNORED:
-            machine.ended_at = self._clock()
+            machine.ended_at = self.clock()
             del self._by_host[machine.host.host]
             machine.forgotten_at = max(machine.listed_at, machine.ended_at + self._draw(self.habits.listed_s))
         if fault is CallFault.LOST:
@@ -216,7 +247,7 @@ class Market:
         """Start a stopped machine."""
         self._fault("start")
         machine = self._existing(machine_id)
-        machine.state, machine.to_come = State.LOADING, self._future(machine, self._clock())
+        machine.state, machine.to_come = State.LOADING, self._future(machine, self.clock())
 
     def schedule_shutdown(self, machine_id: str, until: float) -> None:
         """Stop the machine at a time, unless this is called again before."""
@@ -245,11 +276,18 @@ class Market:
         machine.traffic_dollars += dollars
         machine.dollars += dollars
 
+    def transfer_unreported(self, machine_id: str, size_bytes: float) -> None:
+        """Bill a machine for traffic in both directions that its counters do not show."""
+        machine = self.every[machine_id]
+        counters = machine.received_bytes, machine.sent_bytes
+        self.transfer(machine_id, size_bytes, size_bytes)
+        machine.received_bytes, machine.sent_bytes = counters
+
     def outbid(self, machine_id: str, back_s: float = inf) -> None:
         """Stop a spot machine now, for so long."""
         machine = self._existing(machine_id)
         machine.state = State.OUTBID
-        machine.to_come = [(self._clock() + back_s, State.RUNNING)] if back_s < inf else []
+        machine.to_come = [(self.clock() + back_s, State.RUNNING)] if back_s < inf else []
 
     def lose(self, machine_id: str) -> None:
         """The host of a machine is lost now."""
@@ -276,6 +314,9 @@ class Market:
 
     # -- how it works
 
+    def _count_gpus(self) -> int:
+        return sum(it.host.gpus for it in self.existing() if it.state is not State.STOPPED)
+
     def _fault(self, call: str) -> CallFault | None:
         """The fault of this call; raises those before which nothing is done."""
         scripted = self._scripted[call]
@@ -289,7 +330,7 @@ class Market:
         return fault
 
     def _make(self, host: Host, order: MachineLaunchSpec, *, spot: bool, late: bool) -> RentedMachine:
-        made_at = self._clock() + (self._draw(self.habits.late_s) if late else 0.0)
+        made_at = self.clock() + (self._draw(self.habits.late_s) if late else 0.0)
         price = host.spot_dollars_per_hour if spot and host.spot_dollars_per_hour else host.dollars_per_hour
         machine = RentedMachine(
             machine_id=str(next(self._numbers)),
@@ -324,7 +365,7 @@ class Market:
 
     def _catch_up(self, *only: RentedMachine) -> None:
         """Let happen and charge what was due by now."""
-        now = self._clock()
+        now = self.clock()
         for machine in only or self._by_host.values():
             end = min(now, machine.ended_at)
             while machine.to_come and machine.to_come[0][0] <= min(end, machine.stop_at):
@@ -343,7 +384,7 @@ class Market:
 
     def _existing(self, machine_id: str) -> RentedMachine:
         machine = self.every.get(machine_id)
-        if machine is None or machine.ended_at < inf or machine.made_at > self._clock():
+        if machine is None or machine.ended_at < inf or machine.made_at > self.clock():
             raise MarketError(CallFault.UNKNOWN)
         self._catch_up(machine)
         return machine

@@ -2,6 +2,7 @@
 
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
+from email.utils import formatdate
 from typing import Self
 
 from aiohttp import web
@@ -38,6 +39,7 @@ class ProviderServer:
 
     async def __aenter__(self) -> Self:
         app = web.Application()
+        app.on_response_prepare.append(self._add_date)
         for route, handler in self.routes().items():
             method, path = route.split()
             app.router.add_route(
@@ -50,6 +52,9 @@ class ProviderServer:
 
     async def __aexit__(self, *_: object) -> None:
         await self._server.close()
+
+    async def _add_date(self, _: web.Request, response: web.StreamResponse) -> None:
+        response.headers["Date"] = formatdate(self.market.clock(), usegmt=True)
 
     def _guarded(self, route: str, handler: Handler) -> Handler:
         async def guarded(request: web.Request) -> web.StreamResponse:

@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 
 from aiohttp import web
 
-from tests.clouds.market import CallFault, MarketError, RentedMachine, State
+from tests.clouds.market import DAY, CallFault, MarketError, RentedMachine, State
 from tests.clouds.provider_server import KEY, Handler, ProviderServer, doors, order_of
 
 FIELDS = {
@@ -44,9 +44,14 @@ class RunpodServer(ProviderServer):
     page_size = 0  # machines in a part of the list; 0: all
     may_pods_stop = True  # some users report that a pod's own key is refused for this too
 
+    def __init__(self, *arguments, **options):
+        super().__init__(*arguments, **options)
+        self.market.gpus_max = 8  # the first usage tier
+
     def routes(self) -> Mapping[str, Handler]:
         return {
             "GET /v2/catalog/gpus": self._catalogue,
+            "GET /v2/billing/pods": self._list_charges,
             "POST /v2/pods": self._rent,
             "GET /v2/pods": self._list,
             "GET /v2/pods/{machine}": self._show,
@@ -57,6 +62,14 @@ class RunpodServer(ProviderServer):
         }
 
     def refusal(self, fault: CallFault, machine_id: str) -> web.Response:
+        if fault is CallFault.GPU_LIMIT:
+            content = {
+                "title": "Conflict",
+                "status": 409,
+                "code": "GPU_CONCURRENCY_EXCEEDED",
+                "detail": "limit reached",
+            }
+            return web.json_response(content, status=409, content_type="application/problem+json")
         status, title = REFUSALS.get(fault, (500, "Internal error"))
         return problem(status, title, **({"Retry-After": "7"} if fault is CallFault.BUSY else {}))
 
@@ -67,17 +80,34 @@ class RunpodServer(ProviderServer):
             hosts = [it for it in self.market.hosts.values() if it.gpu == name]
             price = max(it.dollars_per_hour / it.gpus for it in hosts)
             count = int(request.query.get("count", 1))
-            open_ones = {it.host for it in hosts if it.host in free and it.gpus >= count}
+            cores_min = count * int(request.query.get("minVcpuCountPerGpu", 0))
+            memory_min = count * int(request.query.get("minRamPerGpu", 0))
+            fitting = [it for it in hosts if it.cores >= cores_min and it.hardware.memory_gb >= memory_min]
+            open_ones = {it.host for it in fitting if it.host in free and it.gpus >= count}
             places = [{"id": it.host, "availability": "LOW" if it.host in open_ones else "NONE"} for it in hosts]
             gpu = {
                 "id": f"NVIDIA GeForce {name}",
                 "name": name,
                 "memory": hosts[0].hardware.gpu_memory_gb,
                 "dataCenters": places,
+                "minVcpuCount": min((it.cores for it in fitting), default=None),
+                "minRam": min((it.hardware.memory_gb for it in fitting), default=None),
             }
             gpu |= {"price": {"secure": price, "community": None}, "maxCount": {"secure": 8, "community": 0}}
             gpus.append({**gpu, "availability": "HIGH" if open_ones else "NONE"})
         return web.json_response({"gpus": gpus if request.query["cloud"] == "SECURE" else []})
+
+    async def _list_charges(self, request: web.Request) -> web.Response:
+        """One record for each machine and day. Here, a machine's first and last day have half of its cost each."""
+        since, until = (datetime.fromisoformat(request.query[name]).timestamp() for name in ("startTime", "endTime"))
+        records = []
+        for machine in self.market.bill(since, until):
+            days = {at - at % DAY for at in (machine.made_at, min(machine.ended_at, self.market.clock()))}
+            for day in days:
+                start, end = (datetime.fromtimestamp(at, UTC).isoformat() for at in (day, day + DAY))
+                amounts = dict.fromkeys(("gpuAmount", "totalAmount"), machine.dollars / len(days))
+                records.append({"startTime": start, "endTime": end, "podId": machine.machine_id, **amounts})
+        return web.json_response({"records": records, "metadata": {"recordCount": len(records)}})
 
     async def _rent(self, request: web.Request) -> web.Response:
         form = await request.json()

@@ -33,7 +33,7 @@ from p2p.rental.providers.vast import VastProvider
 from p2p.rental.renter import REFUSALS_MAX, Renter
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from tests.clouds import runpod_server
-from tests.clouds.market import MODERN, CallFault, Host, Market, MarketTimings
+from tests.clouds.market import DAY, MODERN, SEARCH_ROWS_MAX, CallFault, Host, Market, MarketTimings
 from tests.clouds.provider_server import KEY, ProviderServer, own_key
 from tests.clouds.runpod_server import RunpodServer
 from tests.clouds.vast_server import VastServer
@@ -164,6 +164,7 @@ def test_a_list_that_cannot_be_read_is_no_empty_list(cloud: Cloud):
 def test_many_machines_are_listed_in_pages(name):
     cloud = Cloud(name, hosts=60)
     cloud.server.page_size = 25
+    cloud.market.gpus_max = 60
     for host in cloud.market.hosts:
         cloud.market.rent(host, ORDER)
 
@@ -308,6 +309,69 @@ def test_a_machine_can_end_itself_with_its_own_key(cloud: Cloud):
     cloud.use(work)
 
 
+def test_the_bill_has_each_machine_with_its_traffic_also_after_its_end(cloud: Cloud, monkeypatch):
+    monkeypatch.setattr(vast, "CHARGES_PAGE", 1)
+    cloud.market.hosts["h1"].traffic_price = TrafficPrice(download=0.02)
+
+    async def work(provider: Provider) -> None:
+        machines = [cloud.market.rent(host, ORDER) for host in cloud.market.hosts]
+        await cloud.pass_time(DAY)
+        cloud.market.transfer(machines[0].machine_id, 100e9)
+        cloud.market.destroy_many([machine.machine_id for machine in machines])
+        charges = await provider.read_bill(cloud.now - 2 * DAY, cloud.now + DAY)
+        expected = {machine.machine_id: machine.dollars for machine in machines}
+        assert {charge.machine_id: charge.dollars for charge in charges} == pytest.approx(expected, abs=0.001)
+        assert (charges[0].name, charges[0].traffic_dollars) == ((ORDER.name, 2) if cloud.name == "vast" else ("", 0))
+        assert provider.responded_at == int(cloud.now)
+        assert await provider.read_bill(cloud.now + DAY, cloud.now + 2 * DAY) == []
+
+    cloud.use(work)
+
+
+def test_an_order_at_runpod_has_its_stop_time_on_the_providers_clock():
+    cloud = Cloud("runpod")
+
+    async def work(provider: Provider) -> None:
+        provider._clock = lambda: cloud.now + 8 * 3600
+        await provider.rent((await provider.search_offers(WISH))[0], ORDER)
+        assert cloud.market.existing()[0].stop_at == pytest.approx(cloud.now + ORDER.lifetime_s, abs=5)
+
+    cloud.use(work)
+
+
+def test_offers_have_their_cores_and_only_those_with_enough_are_listed(cloud: Cloud):
+    cloud.market.hosts["h1"].cores = 6
+
+    async def work(provider: Provider) -> None:
+        assert [offer.cores for offer in await provider.search_offers(replace(WISH, cores_min=8))] == [16]
+
+    cloud.use(work)
+
+
+def test_vast_offers_no_host_whose_offer_ends_within_the_night():
+    cloud = Cloud("vast")
+    cloud.market.hosts["h1"].offered_s = 11 * 3600
+
+    async def work(provider: Provider) -> None:
+        assert [offer.host for offer in await provider.search_offers(WISH)] == ["2"]
+
+    cloud.use(work)
+
+
+@pytest.mark.parametrize(("reason", "error"), [({}, ProviderError), ({"msg": "no"}, OrderRefusedError)])
+def test_a_refusal_at_vast_proves_nothing_without_a_reason(reason, error):
+    cloud = Cloud("vast")
+
+    async def work(provider: Provider) -> None:
+        offer = (await provider.search_offers(WISH))[0]
+        cloud.server.odd_responses.append(lambda: web.json_response({"success": False, **reason}))
+        with pytest.raises(ProviderError) as raised:
+            await provider.rent(offer, ORDER)
+        assert type(raised.value) is error
+
+    cloud.use(work)
+
+
 class Busy:
     """A cluster that always has work, and whose machines take their time to join."""
 
@@ -320,7 +384,7 @@ class Busy:
     def view(self) -> ClusterView:
         return ClusterView(work="games")
 
-    async def create_join_token(self, _for_s: float) -> tuple[str, str]:
+    async def create_join_token(self, _for_s: float, **_) -> tuple[str, str]:
         self.invited += 1
         return f"guest.{self.invited:08x}", "token"
 
@@ -378,6 +442,52 @@ def test_the_refusal_of_all_offers_is_a_condition_until_a_later_order_succeeds(c
         await cloud.pass_time(AVOID_S)
         assert await check_three_times(cloud, renter) == 1
         assert list(renter.conditions()) == []
+
+    cloud.use(work)
+
+
+def test_a_search_quota_that_is_used_up_is_named_until_midnight():
+    cloud = Cloud("vast")
+    cloud.market.search_rows[int(cloud.now // DAY)] = SEARCH_ROWS_MAX
+
+    async def work(provider: Provider) -> None:
+        renter = make_renter(cloud, provider)
+        assert await check_three_times(cloud, renter) == 0
+        assert cloud.server.calls.count("POST /api/v0/bundles/") == 1
+        [condition] = renter.conditions()
+        assert all(vast.QUOTA_TEXT in text for text in (renter.waits, condition.detail))
+        await cloud.pass_time(DAY)
+        assert await check_three_times(cloud, renter) == 1
+
+    cloud.use(work)
+
+
+def test_a_fleet_at_its_hourly_limit_says_so_and_searches_rarely():
+    cloud = Cloud("vast", hosts=100)
+    settings = RentalSettings(
+        machines=(MachineRequest(provider="vast"),), budget_dollars=100, max_dollars_per_hour=1, follow_gains=False
+    )
+
+    async def work(provider: Provider) -> None:
+        renter = make_renter(cloud, provider, settings)
+        for _ in range(5):
+            await check_three_times(cloud, renter)
+            assert "raise rental.max_dollars_per_hour" in renter.waits
+
+    cloud.use(work)
+    assert cloud.market.search_rows.total() == 2 * vast.OFFERS_MAX
+
+
+def test_the_gpu_limit_of_a_runpod_account_costs_one_order_and_is_named():
+    cloud = Cloud("runpod", hosts=12)
+    machines = (MachineRequest(provider="runpod"),)
+    settings = RentalSettings(machines=machines, budget_dollars=100, max_nodes=12, follow_gains=False)
+
+    async def work(provider: Provider) -> None:
+        renter = make_renter(cloud, provider, settings)
+        assert await check_three_times(cloud, renter) == runpod.FIRST_TIER_GPUS + 1
+        [condition] = renter.conditions()
+        assert all("usage tier" in text for text in (renter.waits, condition.detail))
 
     cloud.use(work)
 

@@ -8,10 +8,11 @@ from dataclasses import replace
 
 from aiohttp import web
 
-from tests.clouds.market import CallFault, Host, MarketError, RentedMachine, State
+from tests.clouds.market import DAY, CallFault, Host, MarketError, RentedMachine, State
 from tests.clouds.provider_server import Handler, ProviderServer, doors, order_of
 
 PAGE_MAX = 25
+CHARGES_PAGE_MAX = 500
 START_BYTES_MAX = 4048
 FILTERS = {
     "eq": operator.eq,
@@ -57,6 +58,7 @@ class VastServer(ProviderServer):
         return {
             "POST /api/v0/bundles/": self._search,
             "PUT /api/v0/asks/{offer}/": self._rent,
+            "GET /api/v0/charges/": self._list_charges,
             "GET /api/v0/instances/": self._old_list,
             "GET /api/v1/instances/": self._list,
             "GET /api/v0/instances/{machine}/": self._show,
@@ -68,6 +70,10 @@ class VastServer(ProviderServer):
         }
 
     def refusal(self, fault: CallFault, machine_id: str) -> web.Response:
+        if fault is CallFault.QUOTA:
+            wait_s = int(DAY - self.market.clock() % DAY)
+            body = {"error": "search_quota_exceeded", "msg": "daily quota exceeded", "retry_after": wait_s}
+            return web.json_response(body, status=429, headers={"Retry-After": str(wait_s)})
         status, code = REFUSALS.get(fault, (500, ""))
         if not code:
             text = (
@@ -91,7 +97,32 @@ class VastServer(ProviderServer):
                 found = [it for it in found if all(FILTERS[kind](it[name], to) for kind, to in filters.items())]
         for name, direction in reversed(form.get("order", [["score", "desc"]])):
             found.sort(key=lambda it: it[name], reverse=direction == "desc")
-        return web.json_response({"offers": found[: form.get("limit", 64)]})
+        found = found[: form.get("limit", 64)]
+        self.market.count_search_rows(len(found))
+        return web.json_response({"offers": found})
+
+    async def _list_charges(self, request: web.Request) -> web.Response:
+        days = json.loads(request.query.get("select_filters", "{}")).get("day", {})
+        if not {"gte", "lte"} <= days.keys():
+            return web.json_response({"success": False, "msg": "Must provide both 'day' gte and lte"}, status=400)
+        machines = self.market.bill(days["gte"], days["lte"])
+        begin = int(request.query.get("after_token", 0))
+        end = begin + min(CHARGES_PAGE_MAX, int(request.query.get("limit", 100)))
+        rows = [self._charge(machine) for machine in machines[begin:end]]
+        page = {"count": len(rows), "total": len(machines), "next_token": str(end) if end < len(machines) else None}
+        return web.json_response({"success": True, "results": rows, **page})
+
+    def _charge(self, machine: RentedMachine) -> dict[str, object]:
+        amounts = {"gpu": machine.dollars - machine.traffic_dollars, "bwd": machine.traffic_dollars}
+        return {
+            "start": int(machine.made_at),
+            "end": int(min(machine.ended_at, self.market.clock())),
+            "type": "instance",
+            "source": f"instance-{machine.machine_id}",
+            "amount": round(machine.dollars, 3),
+            "metadata": {"label": machine.order.name} if machine.order.name else {},
+            "items": [{"type": kind, "source": None, "amount": round(amount, 3)} for kind, amount in amounts.items()],
+        }
 
     async def _rent(self, request: web.Request) -> web.Response:
         form, number = await request.json(), int(request.match_info["offer"])
@@ -184,6 +215,7 @@ class VastServer(ProviderServer):
             "min_bid": host.spot_dollars_per_hour,
             "cpu_cores_effective": float(host.cores),
             "cuda_max_good": 13.0,
+            "duration": host.offered_s,
             "direct_port_count": 100 if host.hardware.mapped_ports is None else host.hardware.mapped_ports,
             "disk_space": host.hardware.disk_gb,
             "compute_cap": round(100 * host.hardware.compute_capability),

@@ -129,7 +129,8 @@ def summarize_cost(
         cost = CostSummary(text=text, stage=stage, dollars=dollars)
     else:  # the history lags behind the ledger by up to a minute
         spent_at = max(ledger.updated_at, current.estimated_until)
-        cost = _summarize_history(spending.record(current.cluster, current.spent_dollars, spent_at), since, stage)
+        spending = spending.record(current.cluster, current.spent_dollars, spent_at)
+        cost = _summarize_history(spending.without_refunds(current), since, stage)
 
     detail = _describe_rental(current, stage, now)
     if not (current.estimated_dollars and current.estimated_until > since):

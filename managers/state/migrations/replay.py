@@ -12,6 +12,7 @@ from managers.state.migrations.schema1 import conversion as schema1
 from managers.state.migrations.schema1 import guests
 from managers.state.records import tasks
 from managers.state.records.ladder_ratings import RatingTask
+from managers.state.records.members import NodeTrustOrigin
 from managers.state.records.run_history import append_run
 from managers.state.reducers.apply_command import REDUCERS, WorkingState, apply, refusal_result
 from managers.state.refusals import CommandRefused, RefusalCode
@@ -70,8 +71,11 @@ def _reduce(change: WorkingState, payload: commands.CommandPayload | ConfirmRent
         return
     REDUCERS[type(payload)](change, payload)
 
-    if before.schema_version < 4:
-        change.update(rental_began_at=before.rental_began_at)
+    if isinstance(payload, commands.Invite) and payload.origin is NodeTrustOrigin.RENTED:
+        # In schema 4, each invitation into an empty fleet begins a rental.
+        has_fleet = any(map(before.is_rented, (*before.members, *before.invitations)))
+        is_beginning = before.schema_version == 4 and not has_fleet
+        change.update(rental_began_at=change.state.last_rental_at if is_beginning else before.rental_began_at)
     if before.schema_version < 3:
         change.update(last_rental_at=before.last_rental_at)
     if before.schema_version < 3 and isinstance(payload, commands.MarkJobStarted):

@@ -20,11 +20,10 @@ from managers.state.refusals import CommandRefused, RefusalCode
 def add_invitation(state: ClusterState, payload: Invite, now: float) -> ClusterState:
     """Add an invitation. Raises CommandRefused if its name is in use or the cluster is full."""
     _require_free_name(state, payload.node)
-    invitation = GuestInvitation(**payload.model_dump(exclude={"kind"}), created_at=now)
+    invitation = GuestInvitation(**payload.model_dump(exclude={"kind", "begins_rental"}), created_at=now)
     if payload.origin is NodeTrustOrigin.RENTED:
         state = state.model_copy(update={"last_rental_at": now})
-        has_fleet = any(map(state.is_rented, (*state.members, *state.invitations)))
-        if not has_fleet:
+        if payload.begins_rental or not state.rental_began_at:
             state = state.model_copy(update={"rental_began_at": now})
     return state.model_copy(update={"invitations": {**state.invitations, payload.node: invitation}})
 

@@ -5,30 +5,34 @@
 
 Calls of an endpoint take turns, spaced by the provider's minimum interval. A query is retried when the provider is
 busy, failing or unreachable. An order is sent only once: it may have taken effect whatever the response. The key is
-sent in a header and appears in no address, log or message.
+sent in a header and appears in no address, log or message. Calls follow the proxy variables.
 """
 
 import asyncio
 import json
 import logging
-import ssl
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
+from email.utils import parsedate_to_datetime
 from typing import Self
-from urllib.parse import quote, urlencode, urlsplit
+from urllib.parse import quote, urlencode
 
 import aiohttp
 import numpy as np
 from pydantic import BaseModel, ValidationError
+from yarl import URL
 
 from managers.rental.provider import OrderRefusedError, ProviderError
 from managers.runtime.redaction import redact_text
 from managers.state.printable_line import one_line
 from p2p.auth.token_credentials import SecretToken
 from p2p.transport.client.errors import describe_connect_error
-from p2p.transport.client.http_client import HttpClient, iter_body_chunks
+from p2p.transport.client.http_client import iter_body_chunks
+from p2p.transport.client.internet_proxy import find_proxy
+from p2p.transport.dns_resolver import RESOLVER
+from p2p.transport.path_mtu import create_mss_limited_socket
 
 RESPONSE_BYTES_MAX = 8 << 20
 RETRY_STATUSES = frozenset({429, 500, 502, 503, 504})  # statuses after which the same query may succeed
@@ -38,7 +42,7 @@ BACKOFF_S_MAX = 120.0  # longest wait when the provider asks to back off; a long
 ORDER_BACKOFF_S_MAX = 30.0  # longest wait for an order, which must be sent while its node still holds the renter role
 DOWNLOAD_S = 10.0
 TURN_S_MAX = 300.0  # longest time that a call may queue for its endpoint
-
+HEADERS = {"Accept-Encoding": "identity", "User-Agent": "ringrift-node"}
 
 logger = logging.getLogger(__name__)
 
@@ -86,6 +90,7 @@ class _RateLimitState:
 
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     free_at: float = 0.0
+    cause: str = ""  # the response with which the provider has asked for the latest pause
 
 
 class ProviderClient:
@@ -103,12 +108,11 @@ class ProviderClient:
         spacing_s: float = 0.0,
     ) -> None:
         """`url` is the API's base URL. `spacing_s` is the shortest time between the starts of any two calls."""
-        parts = urlsplit(url)
         self.provider = provider
-        self._address = parts.netloc
-        self._prefix = parts.path.rstrip("/")
+        self.responded_at: float | None = None  # the `Date` of the latest response, in unix seconds
+        self._received_at = 0.0  # the monotonic time of that response
+        self._url = url.rstrip("/")
         self._key = key
-        self._http = HttpClient(ssl.create_default_context() if parts.scheme == "https" else None)
         self._monotonic = monotonic
         self._sleep = sleep
         self._rng = rng or np.random.default_rng()
@@ -117,23 +121,32 @@ class ProviderClient:
         self._next_call_at = 0.0
 
     async def __aenter__(self) -> Self:
-        await self._http.__aenter__()
+        self._session = aiohttp.ClientSession(
+            connector=aiohttp.TCPConnector(resolver=RESOLVER, socket_factory=create_mss_limited_socket),
+            cookie_jar=aiohttp.DummyCookieJar(),
+            auto_decompress=False,
+            headers=HEADERS,
+        )
         return self
 
-    async def __aexit__(self, *error: object) -> None:
-        await self._http.__aexit__(*error)
+    async def __aexit__(self, *_: object) -> None:
+        await self._session.close()
+
+    def estimate_provider_time(self) -> float | None:
+        """Return the present time on the provider's clock, or None if its latest response had no date."""
+        return None if self.responded_at is None else self.responded_at + self._monotonic() - self._received_at
 
     async def request(
         self, endpoint: ProviderEndpoint, *ids: str, query: Mapping[str, str] | None = None, body: object = None
     ) -> ApiResponse:
         """Call an endpoint; returns the response, whatever its status, or raises ProviderError if none came."""
-        path = self._prefix + endpoint.path.format(*(quote(identifier, safe="") for identifier in ids))
+        path = self._url + endpoint.path.format(*(quote(identifier, safe="") for identifier in ids))
         target = f"{path}?{urlencode(query)}" if query else path
         content = b"" if body is None else json.dumps(body).encode()
 
         outcome = await self._send_rate_limited(endpoint, target, content)
         for wait_s in WAITS_S if endpoint.is_idempotent else ():
-            if isinstance(outcome, ApiResponse) and outcome.status not in RETRY_STATUSES:
+            if isinstance(outcome, ApiResponse) and not _is_worth_retrying(outcome):
                 break
             self._back_off(endpoint, wait_s * (1 + self._rng.random()))
             outcome = await self._send_rate_limited(endpoint, target, content)
@@ -143,17 +156,27 @@ class ProviderClient:
 
     async def download(self, url: str) -> ApiResponse:
         """Fetch a file that the provider has put on another server, which does not get the key."""
-        limits = aiohttp.ClientTimeout(total=DOWNLOAD_S)
+        endpoint = ProviderEndpoint("GET", url, pause_s=0.0, limit_s=DOWNLOAD_S)
         try:
-            parts = urlsplit(url)
-            target = f"{parts.path}?{parts.query}" if parts.query else parts.path
-            response = await self._http.request(
-                "GET", parts.netloc, target, limits=limits, bytes_max=RESPONSE_BYTES_MAX
-            )
+            async with await self._open(endpoint, url) as response:
+                return ApiResponse(response.status, await _read_body(response, endpoint))
         except (aiohttp.ClientError, OSError, ValueError) as error:
             cause = describe_connect_error(error) or "no response"
             raise ProviderError(f"{self.provider}: cannot download a file: {one_line(redact_text(cause))}") from None
-        return ApiResponse(response.status, response.content)
+
+    async def _open(
+        self, endpoint: ProviderEndpoint, url: str, content: bytes = b"", headers: Mapping[str, str] | None = None
+    ) -> aiohttp.ClientResponse:
+        return await self._session.request(
+            endpoint.method,
+            URL(url, encoded=True),
+            data=content or None,
+            headers=headers,
+            proxy=find_proxy(url),
+            middlewares=(_no_retry_middleware(),),
+            allow_redirects=False,
+            timeout=aiohttp.ClientTimeout(total=endpoint.limit_s),
+        )
 
     async def _send_rate_limited(
         self, endpoint: ProviderEndpoint, target: str, content: bytes
@@ -169,7 +192,9 @@ class ProviderClient:
         try:
             wait_s = limit.free_at - self._monotonic()
             if wait_s > (BACKOFF_S_MAX if endpoint.is_idempotent else ORDER_BACKOFF_S_MAX):
-                raise OrderRefusedError(f"{self.provider} is rate-limiting these calls for {wait_s:.0f} s")
+                raise OrderRefusedError(
+                    f"{self.provider} is rate-limiting these calls for {wait_s:.0f} s: {limit.cause}"
+                )
             if wait_s > 0:
                 await self._sleep(wait_s)
             await self._wait_for_account_rate_limit()
@@ -177,6 +202,7 @@ class ProviderClient:
             self._back_off(endpoint, endpoint.pause_s)
             if isinstance(outcome, ApiResponse):
                 self._back_off(endpoint, outcome.retry_after_s)
+                limit.cause = outcome.excerpt if outcome.retry_after_s else ""
             return outcome
         finally:
             limit.lock.release()
@@ -197,21 +223,27 @@ class ProviderClient:
         headers = {"Authorization": f"Bearer {secret}", "Accept": "application/json"}
         if content:
             headers["Content-Type"] = "application/json"
-        limits = aiohttp.ClientTimeout(total=endpoint.limit_s)
-        no_retry = _no_retry_middleware()
         call_name = f"{self.provider}: {endpoint.method} {endpoint.path}"
+        route = " through the proxy that the environment names" if find_proxy(target) else ""
         try:
-            async with await self._http.send_streaming(
-                endpoint.method, self._address, target, content, limits=limits, headers=headers, signing=no_retry
-            ) as response:
+            async with await self._open(endpoint, target, content, headers) as response:
+                self.responded_at = _parse_date(response.headers)
+                self._received_at = self._monotonic()
                 body = (await _read_body(response, endpoint)).replace(secret.encode(), b"(key)")
                 logger.debug("%s: status %d", call_name, response.status)
                 return ApiResponse(response.status, body, _parse_retry_after(response.headers))
         except TimeoutError:
-            return ProviderError(f"{call_name}: no response within {endpoint.limit_s:g} s")
+            return ProviderError(f"{call_name}{route}: no response within {endpoint.limit_s:g} s")
+        except aiohttp.ClientHttpProxyError as error:  # its text has the proxy's password
+            return OrderRefusedError(f"{call_name}{route}: the proxy has responded with status {error.status}")
         except (aiohttp.ClientError, OSError, ValueError) as error:
             cause = error.os_error if isinstance(error, aiohttp.ClientConnectorError) else error
-            return ProviderError(f"{call_name}: {one_line(describe_connect_error(cause)).replace(secret, '(key)')}")
+            reason = redact_text(describe_connect_error(cause).replace(secret, "(key)"), [find_proxy(target) or secret])
+            return ProviderError(f"{call_name}{route}: {one_line(reason)}")
+
+
+def _is_worth_retrying(response: ApiResponse) -> bool:
+    return response.status in RETRY_STATUSES and response.retry_after_s <= BACKOFF_S_MAX
 
 
 async def _read_body(response: aiohttp.ClientResponse, endpoint: ProviderEndpoint) -> bytes:
@@ -240,6 +272,12 @@ def _no_retry_middleware() -> aiohttp.ClientMiddlewareType:
         return await handler(request)
 
     return send
+
+
+def _parse_date(headers: Mapping[str, str]) -> float | None:
+    with suppress(ValueError):
+        return parsedate_to_datetime(headers.get("Date", "")).timestamp()
+    return None
 
 
 def _parse_retry_after(headers: Mapping[str, str]) -> float:

@@ -6,12 +6,14 @@ without GPUs are not offered. The list of machines does not say where they are r
 Orders have no volume, because many volumes are network file systems that ignore permissions and misreport their free
 space. A machine that stops therefore loses its files, costs nothing, and is replaced.
 
-Traffic is free. The catalog has no link speed, host memory or compute capability: the order requires the memory, and
-unsupported GPUs are recognized by name.
+Traffic is free. The catalog has no link speed or compute capability, so unsupported GPUs are recognized by name. The
+bill has no names, so a machine that no listing has shown cannot be told from other people's.
 """
 
 import base64
+import math
 import re
+from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -19,8 +21,14 @@ from datetime import UTC, datetime
 from pydantic import AliasPath, BaseModel, ConfigDict, Field, ValidationError
 
 from managers.rental import provider
-from managers.rental.provider import ListedMachine, MachineLaunchSpec, MachineOffer, MachineStatus, ProviderError
-from managers.runtime.clock import machine_lag_s
+from managers.rental.provider import (
+    ListedMachine,
+    MachineCharge,
+    MachineLaunchSpec,
+    MachineOffer,
+    MachineStatus,
+    ProviderError,
+)
 from managers.runtime.redaction import redact_text
 from managers.state.printable_line import one_line
 from p2p.rental.launch_spec import CUDA_MIN
@@ -36,6 +44,7 @@ PAUSE_S = 1.0  # the account has 60 calls a minute
 OFFERS = ProviderEndpoint("GET", "/catalog/gpus", PAUSE_S, is_idempotent=True)
 MACHINES = ProviderEndpoint("GET", "/pods", PAUSE_S, is_idempotent=True)
 MACHINE = ProviderEndpoint("GET", "/pods/{}", PAUSE_S, is_idempotent=True)
+BILL = ProviderEndpoint("GET", "/billing/pods", PAUSE_S, is_idempotent=True)
 RENT = ProviderEndpoint("POST", "/pods", PAUSE_S, limit_s=60.0)
 DESTROY = ProviderEndpoint("DELETE", "/pods/{}", PAUSE_S)
 CHANGE = ProviderEndpoint("PATCH", "/pods/{}", PAUSE_S)
@@ -46,7 +55,9 @@ PAGES_MAX = 100
 DISK_DOLLARS = 0.10 / 730  # price per GB and hour
 START = "RENTAL_START"  # variable with the start script: quotes in it would not survive the provider's one line
 COMMAND = f"sh -c 'echo ${START} | base64 -d > /tmp/start.sh; exec sh /tmp/start.sh'"
-CORES_EACH = 4  # the catalog has no figure, so an order demands at least this many cores per GPU
+FIRST_TIER_GPUS = 8  # a new account may run this many at a time; the API does not reveal an account's limit
+GPU_LIMIT_CODE = "GPU_CONCURRENCY_EXCEEDED"
+GPU_LIMIT_TEXT = f"the account is running as many GPUs as its usage tier allows ({FIRST_TIER_GPUS} for a new account)"
 UNSUPPORTED = re.compile(r"\b(AMD|[GQ]?[VP]100S?|[KMP]\d{1,4}|GTX (9|10)\d\d|TITAN (V|Xp?))\b", re.IGNORECASE)
 DETAILS_MAX = 10  # machines that one listing queries; the others count as starting until a later one
 PLENTIFUL = frozenset({"MEDIUM", "HIGH"})  # availabilities at which an offer is ordered repeatedly
@@ -71,6 +82,7 @@ class _GpuType(BaseModel):
     name: str = ""
     availability: str = ""
     memory: float | None = None  # GB
+    cores: float | None = Field(None, alias="minVcpuCount")  # the least that a matching machine has
     price: dict[str, float | None]  # price per GPU and hour, by the cloud's name in lower case
     most: dict[str, int | None] = Field({}, alias="maxCount")
     data_centers: list[_DataCenter] | None = Field(None, alias="dataCenters")
@@ -117,11 +129,22 @@ class _PodListPage(BaseModel):
     pagination: _Pagination = Field(default_factory=lambda: _Pagination.model_validate({}))
 
 
+class _BillRecord(BaseModel):
+    model_config = ConfigDict(allow_inf_nan=False)
+    pod_id: str = Field(alias="podId")
+    dollars: float = Field(alias="totalAmount")
+
+
+class _Bill(BaseModel):
+    records: list[_BillRecord]
+
+
 class _OutputEvent(BaseModel):
     line: str
 
 
 class _ErrorBody(BaseModel):
+    code: str | int = ""
     title: str = ""
     detail: str = ""
     errors: list[object] | None = None
@@ -148,6 +171,11 @@ class RunpodProvider:
         self._running: dict[_BootKey, _PodRuntime] = {}  # cached details of the machines whose container is running
         self._expired: dict[str, None] = {}  # an ordered set of the machines whose details are to be read again
 
+    @property
+    def responded_at(self) -> float | None:
+        """The time on the provider's clock at its latest response."""
+        return self._calls.responded_at
+
     async def search_offers(self, search: provider.OfferSearchCriteria) -> Sequence[MachineOffer]:
         """Machines that could be rented now, the cheapest first."""
         if search.spot or not search.gpus:
@@ -156,6 +184,10 @@ class RunpodProvider:
         for cloud in CLOUDS:
             query = {"include": "AVAILABILITY", "product": "POD", "cloud": cloud}
             query |= {"count": str(search.gpus), "minCudaVersion": f"{CUDA_MIN:.1f}"}
+            query |= {
+                "minVcpuCountPerGpu": str(_cores_per_gpu(search)),
+                "minRamPerGpu": str(provider.MEMORY_GB_PER_GPU),
+            }
             gpus = _require_status(await self._calls.request(OFFERS, query=query)).parse(_GpuCatalog).gpus
             parsed = (offer for gpu in gpus for offer in _parse_offers(gpu, cloud, search))
             offers += (offer for offer in parsed if provider.meets_requirements(offer, search))
@@ -178,13 +210,21 @@ class RunpodProvider:
                 self._running[start] = runtime
         return [_parse_machine(pod, self._running.get(_pod_boot_identity(pod))) for pod in pods]
 
+    async def read_bill(self, since: float, until: float) -> Sequence[MachineCharge]:
+        """The charges for each machine in a period, with its disk."""
+        query = {"bucketSize": "day", "startTime": _format_iso_time(since), "endTime": _format_iso_time(until)}
+        dollars = defaultdict[str, float](float)
+        for record in _require_status(await self._calls.request(BILL, query=query)).parse(_Bill).records:
+            dollars[record.pod_id] += record.dollars
+        return [MachineCharge(machine_id, max(0.0, total)) for machine_id, total in dollars.items()]
+
     def expire_addresses(self, machine_id: str) -> None:
         """Have a machine's ports read again, since they may have been mapped late, or changed."""
         self._expired[machine_id] = None
 
     async def rent(self, offer: MachineOffer, order: MachineLaunchSpec) -> str:
         """Rent a machine; returns its id."""
-        stop_at = self._clock() - machine_lag_s(self._clock) + order.lifetime_s
+        stop_at = (self._calls.estimate_provider_time() or self._clock()) + order.lifetime_s
         response = await self._calls.request(RENT, body=_build_order_body(offer, order, stop_at))
         if response.status != 201:
             raise _classify_order_error(response)
@@ -197,9 +237,8 @@ class RunpodProvider:
             _require_status(response, 204)
 
     async def schedule_shutdown(self, machine_id: str, until: float) -> bool:
-        """Let the provider stop the machine at a time, unless this is called again."""
-        stop_at = until - machine_lag_s(self._clock)
-        _require_status(await self._calls.request(CHANGE, machine_id, body={"stopAt": _format_iso_time(stop_at)}))
+        """Let the provider stop the machine at a time on its clock, unless this is called again."""
+        _require_status(await self._calls.request(CHANGE, machine_id, body={"stopAt": _format_iso_time(until)}))
         return True
 
     async def read_output(self, machine_id: str, lines: int) -> str:
@@ -240,6 +279,10 @@ def _require_last_page(page: _PodListPage) -> None:
         )
 
 
+def _cores_per_gpu(search: provider.OfferSearchCriteria) -> int:
+    return max(provider.CORES_PER_GPU, math.ceil(search.cores_min / search.gpus))
+
+
 def _parse_offers(gpu: _GpuType, cloud: str, search: provider.OfferSearchCriteria) -> Iterator[MachineOffer]:
     """An offer for each data center that has enough of these GPUs; one for the cloud if it names no data center."""
     price = gpu.price.get(cloud.lower())
@@ -258,7 +301,7 @@ def _parse_offers(gpu: _GpuType, cloud: str, search: provider.OfferSearchCriteri
             offer_id=f"{cloud}/{center.id}/{gpu.id}",
             gpu=gpu.name or gpu.id,
             gpus=search.gpus,
-            cores=max(CORES_EACH * search.gpus, search.cores_min),
+            cores=max(int(gpu.cores or 0), _cores_per_gpu(search) * search.gpus),
             spot=False,
             dollars_per_hour=dollars,
             host=f"{center.id or cloud} {gpu.id}",
@@ -275,7 +318,7 @@ def _build_order_body(offer: MachineOffer, order: MachineLaunchSpec, until: floa
     """The body of an order.
 
     A container that exits is restarted, and costs money, for ever: the start script does not exit, and `stopAt` ends
-    the rest. The format of the field `restarts`, which limits this, is not confirmed, and unknown ones are refused.
+    the rest.
     """
     cloud, center, gpu = offer.offer_id.split("/", 2)
     return {
@@ -341,6 +384,8 @@ def _classify_order_error(response: ApiResponse) -> ProviderError:
     problem = _parse_error_body(response)
     if problem is None:  # a proxy has responded, so the offer is not the cause
         return error
+    if problem.code == GPU_LIMIT_CODE:
+        return provider.AccountBlockedError(f"{GPU_LIMIT_TEXT}; {error}")
     if response.status in {400, 422} and UNKNOWN_FIELD.search(problem.error_text):
         return unknown_field_error(NAME, problem.error_text)
     if response.status in {403, 422}:  # the account may not use this pool, or a value does not fit it

@@ -7,13 +7,22 @@ destroying a machine ends its costs; nothing destroys one automatically.
 import asyncio
 import base64
 import gzip
+import json
 import math
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
-from pydantic import BaseModel, Field, ValidationError
+from pydantic import AliasPath, BaseModel, ConfigDict, Field, ValidationError
 
 from managers.rental import provider
-from managers.rental.provider import ListedMachine, MachineLaunchSpec, MachineOffer, MachineStatus, ProviderError
+from managers.rental.provider import (
+    ListedMachine,
+    MachineCharge,
+    MachineLaunchSpec,
+    MachineOffer,
+    MachineStatus,
+    ProviderError,
+)
 from managers.rental.traffic_costs import FREE, TrafficPrice
 from managers.runtime.redaction import redact_text
 from managers.state.printable_line import one_line
@@ -29,18 +38,22 @@ URL = URLS[NAME]
 PAUSE_S = 5.5  # the longest interval between calls that the provider documents for any endpoint
 OFFERS = ProviderEndpoint("POST", "/api/v0/bundles/", PAUSE_S, is_idempotent=True)
 MACHINES = ProviderEndpoint("GET", "/api/v1/instances/", PAUSE_S, is_idempotent=True)
+CHARGES = ProviderEndpoint("GET", "/api/v0/charges/", 1.0, is_idempotent=True)
 RENT = ProviderEndpoint("PUT", "/api/v0/asks/{}/", PAUSE_S, limit_s=60.0)
 DESTROY = ProviderEndpoint("DELETE", "/api/v0/instances/{}/", PAUSE_S)
 DESTROY_MANY = ProviderEndpoint("DELETE", "/api/v0/instances/", PAUSE_S)
 REQUEST_OUTPUT = ProviderEndpoint("PUT", "/api/v0/instances/request_logs/{}/", PAUSE_S, limit_s=10.0)
 
 DESTROY_BATCH = 64  # machines in one call, as the provider's own client sends them
-OFFERS_MAX = 256  # many offers are read, since the cheapest may be avoided hosts or have expensive traffic
+OFFERS_MAX = 64  # the cheapest may be avoided hosts or have few cores, but each row counts against a daily quota
+DURATION_S_MIN = 12 * 3600  # a host may stop a machine when its offer ends
 MB_PER_GB = 1000
 CAPABILITY_SCALE = 100  # `compute_cap` 890 is 8.9
 UNKNOWN_DOLLARS_PER_GB = 0.02  # for an offer that names no traffic price
 PAGE = 25  # machines; the provider's maximum page size
+CHARGES_PAGE = 500
 PAGES_MAX = 100
+TRAFFIC_CHARGES = frozenset({"bwd", "bwu"})
 BID_SHARE = 1.05  # factor on the minimum bid, which may rise before the order arrives
 BID_DOLLARS = (0.001, 32.0)  # the lowest and highest hourly bids that the provider accepts
 START_CHARS_MAX = 4048  # limit on `onstart` in the API reference; other pages say 16 KB
@@ -57,6 +70,9 @@ touch "$HOME/.no_auto_tmux"
 FATAL_MESSAGES = ("oci runtime create failed", "error response from daemon")  # a machine that says so will never start
 CLOSED_CODES = ("auth_error", "insufficient_credit")
 GONE_CODE = "no_such_ask"
+QUOTA_CODE = "search_quota_exceeded"
+QUOTA_TEXT = "the account has used up its daily quota of search results, which is renewed at midnight UTC"
+KEY_ADVICE = "if the key is right, create a new one in a session with two-factor login"
 STATUSES: Mapping[str, MachineStatus] = {
     "": MachineStatus.STARTING,
     "created": MachineStatus.STARTING,
@@ -130,6 +146,25 @@ class _InstanceListPage(BaseModel):
     next_token: str | None = None
 
 
+class _ChargeItem(BaseModel):
+    type: str
+    amount: float
+
+
+class _Charge(BaseModel):
+    model_config = ConfigDict(allow_inf_nan=False)
+    source: str  # instance-ID
+    amount: float
+    end: float | None = None
+    label: str | None = Field(None, validation_alias=AliasPath("metadata", "label"))
+    items: list[_ChargeItem] | None = None
+
+
+class _ChargePage(BaseModel):
+    results: list[_Charge]
+    next_token: str | None = None
+
+
 class _OutputLocation(BaseModel):
     result_url: str
 
@@ -157,6 +192,11 @@ class VastProvider:
     def __init__(self, calls: ProviderClient) -> None:
         self._calls = calls
 
+    @property
+    def responded_at(self) -> float | None:
+        """The time on the provider's clock at its latest response."""
+        return self._calls.responded_at
+
     async def search_offers(self, search: provider.OfferSearchCriteria) -> Sequence[MachineOffer]:
         """Machines that could be rented now, the cheapest first."""
         price = "min_bid" if search.spot else "dph_total"
@@ -166,6 +206,7 @@ class VastProvider:
             "verified": {"eq": True},
             "external": {"eq": False},
             "num_gpus": {"eq": search.gpus},
+            "duration": {"gte": DURATION_S_MIN},
             "disk_space": {"gte": search.disk_gb},
             "cpu_ram": {"gte": MB_PER_GB * provider.required_host_ram_gb(search.gpus)},
             "inet_down": {"gte": provider.LINK_MBIT_MIN},
@@ -187,7 +228,12 @@ class VastProvider:
         if search.gpu:
             filters["gpu_name"] = _gpu_name_filter(search.gpu)
 
-        listed = _require_ok(await self._calls.request(OFFERS, body=filters)).parse(_OfferList).offers
+        try:
+            listed = _require_ok(await self._calls.request(OFFERS, body=filters)).parse(_OfferList).offers
+        except ProviderError as error:
+            if QUOTA_CODE in str(error):
+                raise ProviderError(QUOTA_TEXT) from error
+            raise
         offers = [
             _parse_offer(entry, spot=search.spot) for entry in listed if not search.spot or entry.min_bid is not None
         ]
@@ -212,6 +258,21 @@ class VastProvider:
                 return [_parse_machine(instance) for instance in instances.values()]
             query["after_token"] = page.next_token
         raise ProviderError(f"{NAME} returned a machine list with too many pages to read")
+
+    async def read_bill(self, since: float, until: float) -> Sequence[MachineCharge]:
+        """The charges for each machine in a period, with its disk and its traffic."""
+        filters = {"day": {"gte": int(since), "lte": int(until)}, "type": {"in": ["instance"]}}
+        query = {"select_filters": json.dumps(filters), "format": "table", "limit": str(CHARGES_PAGE)}
+        rows = defaultdict[str, list[_Charge]](list)
+        for _ in range(PAGES_MAX):
+            page = _require_ok(await self._calls.request(CHARGES, query=query)).parse(_ChargePage)
+            for row in page.results:
+                if row not in rows[row.source]:  # a new machine pushes a row onto the next page
+                    rows[row.source].append(row)
+            if not page.next_token:
+                return [_sum_charges(machine_rows, until) for machine_rows in rows.values()]
+            query["after_token"] = page.next_token
+        raise ProviderError(f"{NAME} returned a bill with too many pages to read")
 
     async def rent(self, offer: MachineOffer, order: MachineLaunchSpec) -> str:
         """Rent a machine; returns its id."""
@@ -275,6 +336,18 @@ class VastProvider:
         raise ProviderError(f"{NAME}: the host has not uploaded the output")
 
 
+def _sum_charges(rows: Sequence[_Charge], until: float) -> MachineCharge:
+    """Add up the rows of one machine. Credits can make a row negative."""
+    traffic_dollars = sum(item.amount for row in rows for item in row.items or () if item.type in TRAFFIC_CHARGES)
+    return MachineCharge(
+        machine_id=rows[0].source.removeprefix("instance-"),
+        dollars=max(0.0, sum(row.amount for row in rows)),
+        traffic_dollars=max(0.0, traffic_dollars),
+        name=rows[0].label or "",
+        until=max(row.end or until for row in rows),
+    )
+
+
 def _gpu_name_filter(gpu: str) -> Mapping[str, object]:
     """Match both the typed and the normalized GPU name, since names such as `RTX 6000Ada` follow no rule."""
     names = sorted({gpu.replace("_", " "), normalize_gpu_name(gpu)})
@@ -296,6 +369,7 @@ def _parse_offer(offer: _Offer, *, spot: bool) -> MachineOffer:
         dollars_per_hour=bid + disk_price if spot else offer.dph_total,
         host=str(offer.machine_id),
         bid=bid,
+        disk_dollars_per_hour=offer.storage_total_cost or 0.0,
         traffic_price=offer.traffic_price,
         hardware=provider.OfferHardware(
             compute_capability=offer.compute_cap and offer.compute_cap / CAPABILITY_SCALE,
@@ -405,9 +479,13 @@ def _classify_order_error(response: ApiResponse, result: _OrderResponse) -> Prov
 def _classify_error(response: ApiResponse, result: _OrderResponse) -> ProviderError:
     """Build the error for an unexpected response. Its class tells whether a machine may have been created."""
     text = f"{NAME} responded with status {response.status}: {one_line(result.error_text) or response.excerpt}"
-    if response.status in {401, 402, 403} or any(code in result.error_text for code in CLOSED_CODES):
+    if response.status == 401:
+        return provider.AccountBlockedError(f"{text}; {KEY_ADVICE}")
+    if response.status in {402, 403} or any(code in result.error_text for code in CLOSED_CODES):
         return provider.AccountBlockedError(text)
     if GONE_CODE in result.error_text:
         return provider.OfferGoneError(text)
-    is_refusal = response.status in REFUSALS or (response.status == 200 and result.success is False)
+    # Orders have been carried out despite `success: false`, if that came without a reason.
+    has_reason = response.status == 200 and result.success is False and bool(result.error_text)
+    is_refusal = response.status in REFUSALS or has_reason
     return provider.OrderRefusedError(text) if is_refusal else ProviderError(text)

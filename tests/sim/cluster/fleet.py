@@ -101,11 +101,10 @@ class SimulatedFleet:
         self._view_t = sim.t
         return self._view
 
-    async def create_join_token(self, for_s: float) -> tuple[str, str]:
+    async def create_join_token(self, for_s: float, *, begins_rental: bool) -> tuple[str, str]:
         node = f"guest.{self.rng.randrange(1 << 28, 1 << 32):08x}"
-        await self._write(
-            Invite(node=node, origin=NodeTrustOrigin.RENTED, public_key="", expires_at=int(self.sim.now() + for_s))
-        )
+        invitation = {"origin": NodeTrustOrigin.RENTED, "public_key": "", "expires_at": int(self.sim.now() + for_s)}
+        await self._write(Invite(node=node, begins_rental=begins_rental, **invitation))
         return node, f"token of {node}"
 
     async def drain(self, node: str) -> bool:

@@ -185,7 +185,9 @@ def test_the_first_check_gives_the_real_reason_for_renting_nothing(view, reason)
 def test_a_selection_counts_the_installation_and_traffic_of_all_its_machines(spare_dollars, max_nodes, count):
     price = TrafficPrice(download=0.02)
     runway_s = 3601  # two starts, a drain, and the destruction of two machines
-    machine_dollars = 0.5 * runway_s / 3600 + TrafficCostMeter.start(price, 0).dollars_until(runway_s)
+    machine_dollars = (0.5 + price.reserve_dollars_per_hour) * runway_s / 3600 + TrafficCostMeter.start(
+        price, 0
+    ).dollars_until(runway_s)
     account = AccountStatus(listed_at=NOW, closed_at=NOW - 3600)
     ledger = build_ledger(
         plan=plan_with(budget_dollars=2 * machine_dollars + spare_dollars), accounts={"vast": account}

@@ -1,4 +1,4 @@
-"""A restored cluster assumes that its machines kept running, and ends them."""
+"""A restored cluster assumes that its machines kept running, and leaves them alone."""
 
 import pytest
 
@@ -15,7 +15,7 @@ def test_machines_are_charged_until_the_restore_or_until_they_must_have_ended(sp
     spending = SpendingHistory(ledgers={"0123abcd": recorded})
     restored = build_restored_ledger(build_ledger(build_rental(), past_dollars=spent), spending, "f" * 32, now)
     assert restored.spent_dollars == pytest.approx(total)
-    assert (list_phases(restored), restored.charged_at, restored.end_all_at) == (["ending"], now, now)
+    assert (list_phases(restored), restored.charged_at, restored.end_all_at) == ([], now, now)
 
 
 def test_without_a_ledger_the_largest_recorded_spending_continues():

@@ -11,6 +11,7 @@ from tests.unit.managers.rental.ledger_records import NOW, build_ledger, build_o
 
 class ScriptedProvider:
     name = "vast"
+    responded_at = None
 
     def __init__(self, ledger=None):
         self.offers = [build_offer(f"h{number}") for number in range(6)]
@@ -21,6 +22,7 @@ class ScriptedProvider:
         self.has_stop_times = False
         self.output = ""
         self.listing_count = 0
+        self.charges = []
 
     def _fail_if_planted(self, call):
         if call in self.errors:
@@ -38,6 +40,10 @@ class ScriptedProvider:
             ListedMachine(self.name, machine_id, name, MachineStatus.RUNNING, 0.5, None)
             for machine_id, name in self.machines.items()
         ]
+
+    async def read_bill(self, _since, _until):
+        self._fail_if_planted("bill")
+        return self.charges
 
     async def rent(self, offer, order):
         self.orders.append(order)
@@ -74,6 +80,7 @@ class ScriptedCluster:
             rental.node_name: RentedNodeActivity(is_heard=True, is_busy=True) for rental in ledger.rentals.values()
         }
         self.invitations_s = []
+        self.rental_beginnings = 0
         self.resumed = []
         self.removed = []
         self.saved = []
@@ -100,7 +107,8 @@ class ScriptedCluster:
     def view(self):
         return ClusterView(self.nodes, "selfplay", paused_games=self.paused_games, final_tests_at=self.final_tests_at)
 
-    async def create_join_token(self, for_s):
+    async def create_join_token(self, for_s, *, begins_rental):
+        self.rental_beginnings += begins_rental
         self.invitations_s.append(for_s)
         return f"guest.{len(self.invitations_s)}", "token"
 

@@ -10,6 +10,7 @@ import pytest
 
 from managers.rental.auto_scaling import CLOSED_S, NO_OFFERS
 from managers.rental.cluster_view import ClusterView, RentedNodeActivity
+from managers.rental.gain_tracking import begin_tracking
 from managers.rental.ledger import (
     LISTING_S,
     AccountStatus,
@@ -30,7 +31,8 @@ from managers.rental.provider import (
 from managers.rental.traffic_costs import EXPECTED_GB_PER_HOUR, GB, INSTALL_GB, READING_S, TrafficPrice
 from managers.runtime.every import every
 from p2p.rental.cost_forecast import build_forecast
-from p2p.rental.renter import INVITED_S, ORDERING_S, POLL_S, REFUSALS_MAX, SWEEP_S, Renter, fetch_offers
+from p2p.rental.offers import fetch_offers
+from p2p.rental.renter import INVITED_S, ORDERING_S, POLL_S, REFUSALS_MAX, SWEEP_S, Renter
 from p2p.rental.service import STEP_S
 from p2p.rental.stopped_node import OfflineClusterStub
 from p2p.rental.traffic_poller import TrafficPoller
@@ -86,7 +88,7 @@ class Fleet(OfflineClusterStub):
         }
         return ClusterView(nodes, "selfplay")
 
-    async def create_join_token(self, for_s):
+    async def create_join_token(self, for_s, **_):
         return f"guest.{next(self._numbers):08x}", "token"
 
     async def drain(self, node):
@@ -132,7 +134,7 @@ class Fleet(OfflineClusterStub):
 
 def test_a_hundred_machines_come_and_go_quickly_and_cost_what_was_forecast():
     async def run():
-        async with Fleet(100, budget=65).running() as fleet:
+        async with Fleet(100, budget=85).running() as fleet:
             forecast = build_forecast(fleet.settings, 1, await fetch_offers(fleet.account, fleet.settings.machines[0]))
             assert await fleet.until(lambda: fleet.count(RentalPhase.JOINED) >= 90) < 20
             await fleet.until(lambda: fleet.count(RentalPhase.DRAINING))
@@ -400,7 +402,7 @@ async def test_a_draining_machine_ends_once_its_files_are_handed_over(has_role, 
 
 @threadless
 async def test_polls_destroy_ending_machines_remove_their_nodes_and_set_an_expiry_for_the_others(caplog):
-    caplog.set_level("INFO", "p2p.rental.renter")
+    caplog.set_level("INFO", "p2p.rental")
     cluster = ScriptedCluster(build_ledger(build_rental(phase="ending"), build_rental("bb")))
     for _ in range(4):
         assert cluster.removed == []
@@ -418,7 +420,7 @@ async def test_machines_are_destroyed_even_if_the_ledger_cannot_be_stored(caplog
     def fail():
         raise StorageError("disk full")
 
-    caplog.set_level("INFO", "p2p.rental.renter")
+    caplog.set_level("INFO", "p2p.rental")
     cluster = ScriptedCluster(build_ledger(build_rental(), end_all_at=NOW))
     cluster.on_save = fail
     await cluster.renter.manage_machines()
@@ -575,6 +577,8 @@ async def test_a_machine_is_granted_time_only_after_a_poll_and_no_more_once_the_
 async def test_a_machine_is_renewed_at_its_first_request_if_the_key_works(error, remaining_s):
     cluster = ScriptedCluster(build_ledger(build_rental(phase="starting", deadline=NOW + 600)))
     cluster.nodes.clear()
+    assert cluster.renter.grant_deadline("guest.aa") is None
+    await cluster.renter.manage_machines()
     cluster.provider.errors = {"list": error} if error else {}
     await cluster.renter.manage_machines()
     assert cluster.renter.grant_deadline("guest.aa") == remaining_s
@@ -616,3 +620,12 @@ async def test_the_output_of_a_machine_that_did_not_join_is_read_before_it_is_de
     (report,) = cluster.renter.ledger.failure_reports
     assert (report.output, report.output_error) == (((), "status 502") if error else (("no space left",), ""))
     assert cluster.provider.machines == {}
+
+
+@threadless
+async def test_a_rental_begins_once_although_its_fleet_is_empty_for_a_moment():
+    cluster = ScriptedCluster()
+    await cluster.renter.scale_up()
+    cluster.change_ledger(rentals={}, gains=begin_tracking(cluster.renter.ledger, 0, NOW))
+    await cluster.renter.scale_up()
+    assert (len(cluster.provider.orders), cluster.rental_beginnings) == (6, 1)

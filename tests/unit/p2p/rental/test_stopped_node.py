@@ -19,7 +19,7 @@ async def test_all_machines_are_destroyed_including_those_that_the_ledger_lacks(
     provider = ScriptedProvider(build_ledger(build_rental(), build_rental("bb")))
     loop = asyncio.get_running_loop()
     monkeypatch.setattr(stopped_node, "open_provider_client", lambda *_: nullcontext(provider))
-    monkeypatch.setattr(stopped_node, "SteadyClock", lambda: lambda: NOW + loop.time())
+    monkeypatch.setattr(stopped_node, "SteadyClock", lambda **_: lambda: NOW + loop.time())
     file = LedgerFile(tmp_path / "rental.json")
     provider.machines |= {"other": "rr-99999999-cc", "foreign": "my-notebook"}
     shown = []

@@ -21,6 +21,9 @@ class ScriptedCalls:
         assert expected == endpoint
         return ApiResponse(status, content if isinstance(content, bytes) else json.dumps(content).encode())
 
+    def estimate_provider_time(self) -> None:
+        """The responses have no date."""
+
     def body(self) -> Any:
         """The last body or query."""
         return self.asked[-1][2]

@@ -117,8 +117,13 @@ def test_retry_after_is_obeyed_also_by_the_next_caller():
     provider.use(lambda calls: calls.request(LIST, "1"))
     assert provider.times() == [0, 50]
     provider = Provider(status(429, Retry_After="1000"), status(200))
-    with pytest.raises(OrderRefusedError, match="for 1000 s"):
-        provider.use(lambda calls: calls.request(LIST, "1"))
+
+    async def ask_twice(calls):
+        assert (await calls.request(LIST, "1")).status == 429
+        await calls.request(LIST, "1")
+
+    with pytest.raises(OrderRefusedError, match="for 1000 s: {}"):
+        provider.use(ask_twice)
     provider = Provider(status(429, Retry_After="50"), status(200))
 
     async def order_twice(calls):
@@ -168,3 +173,17 @@ def test_an_account_wide_limit_spaces_the_calls_of_different_endpoints():
     provider = Provider(status(200))
     provider.use(work, spacing_s=1.0)
     assert provider.times() == [0, 1]
+
+
+@pytest.mark.parametrize(("variable", "no_proxy"), [("http_proxy", ""), ("all_proxy", ""), ("http_proxy", "127.0.0.1")])
+def test_calls_follow_the_proxy_variables(monkeypatch, variable, no_proxy):
+    """The server is its own proxy. A proxy gets the whole URL as the request's target."""
+    provider = Provider(status(200))
+
+    async def work(calls):
+        monkeypatch.setenv(variable, calls._url.removesuffix("/v2"))
+        monkeypatch.setenv("no_proxy", no_proxy)
+        await calls.request(LIST, "1")
+
+    provider.use(work)
+    assert provider.calls[0][1].startswith("GET /v2/" if no_proxy else "GET http://127.0.0.1:")

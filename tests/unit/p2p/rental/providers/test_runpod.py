@@ -16,7 +16,6 @@ from managers.rental.provider import (
     OrderRefusedError,
     ProviderError,
 )
-from managers.runtime.clock import SteadyClock
 from p2p.rental.providers.runpod import CHANGE, DESTROY, MACHINE, MACHINES, OFFERS, PAGES_MAX, RENT, RunpodProvider
 from tests.unit.p2p.rental.providers.scripted_calls import ScriptedCalls
 
@@ -182,13 +181,6 @@ def test_destroying_what_is_gone_is_no_error():
 def test_the_end_of_a_machine_is_put_off():
     provider, calls = runpod((CHANGE, 200, POD))
     asyncio.run(provider.schedule_shutdown("p1", 1_800_003_600.5))
-    assert calls.asked == [(CHANGE, ("p1",), {"stopAt": "2027-01-15T09:00:00+00:00"})]
-
-
-def test_a_stop_time_is_sent_by_the_corrected_clock_of_the_machine():
-    provider, calls = runpod((CHANGE, 200, POD))
-    provider._clock = SteadyClock(1_800_007_200, wall=lambda: 1_800_000_000, monotonic=lambda: 0.0)
-    asyncio.run(provider.schedule_shutdown("p1", provider._clock() + 3600))
     assert calls.asked == [(CHANGE, ("p1",), {"stopAt": "2027-01-15T09:00:00+00:00"})]
 
 
