@@ -28,7 +28,7 @@ from managers.state.records.rating_lookups import find_start_strength, list_stre
 from ringrift_core.evaluation.ratings.gains import GAIN_MIN_ELO, judge_gain
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.ladder import EXPERT_ELOS
-from tests.clouds.market import HOUR
+from tests.clouds.market import HOUR, SEARCH_ROWS_MAX
 from tests.sim.cluster.learning_curves import CURVES, Experience
 from tests.sim.cluster.night_figures import Figure, describe, list_cost_figures
 from tests.sim.cluster.simulator import BEGAN_AT
@@ -99,6 +99,8 @@ def list_gain_figures(night: NightResult) -> Iterator[Figure]:
     bill = night.fleet.bill()
     yield Figure("hours", sim.t / HOUR)
     yield Figure("most machines at a time", max(poll[1] for poll in night.polls))
+    search_share = night.fleet.market.search_rows.total() / SEARCH_ROWS_MAX / max(1.0, sim.t / (NIGHT_H * HOUR))
+    yield Figure("daily search quota used in ten hours, %", 100 * search_share, most=25)
 
     if night.scenario.curve == "endless":
         trained_games = {net.game for net in sim.world.experience.values()}

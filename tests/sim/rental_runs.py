@@ -11,9 +11,11 @@ import random
 import sys
 from collections.abc import Callable
 from concurrent.futures import ProcessPoolExecutor
+from dataclasses import replace
 
 from managers.rental.deadlines import first_deadline
 from managers.rental.provider import MachineLaunchSpec
+from managers.rental.traffic_costs import UNREPORTED_GB_PER_HOUR, TrafficCostMeter, TrafficPrice
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from ringrift_core.config.schema import Settings
 from tests.clouds.account import Account
@@ -27,6 +29,9 @@ PRICE_MAX = 0.9  # dollars per hour
 REVOKED = 0.1  # share of processes that lose their key
 OUTAGE_S = 1.5 * HOUR
 UNWATCHED_S = 600.0  # for which the budget has a reserve
+CLOCK_ERRORS_S = (0.0, 0.0, 0.0, 8 * HOUR, -8 * HOUR, 600.0, -600.0)  # at the start of a process
+TRAFFIC_PRICE = TrafficPrice(download=0.02, upload=0.02)  # with unreported traffic, about half of a bill
+SETTLING_S = 1500.0  # after the last machine, until its bill is final
 FOREIGN = MachineLaunchSpec("somebody-else", "image", "true")
 
 
@@ -41,12 +46,14 @@ def market_of(rng: random.Random, trouble: float | None, now: Callable[[], float
             cores=rng.choice((1, 2, 4)),
             start=rng.choices((StartBehavior.WELL, StartBehavior.HANGS, StartBehavior.FAILS), (10, 1, 1))[0],
             dearer=rng.choices((1.0, 3.0), (15, 1))[0],
+            traffic_price=TRAFFIC_PRICE,
         )
         for at in range(rng.randint(4, 40))
     ]
     drawn = rng.choice((0.0, 0.05, 0.2))
     habits = MarketTimings(
-        trouble=drawn if trouble is None else trouble, outbid_h=rng.choice((0.5, 5.0)), lost_h=rng.choice((2.0, 50.0))
+        trouble=drawn if trouble is None else trouble, outbid_h=rng.choice((0.5, 5.0)), lost_h=rng.choice((2.0, 50.0)),
+        billed_s=rng.choice((0.0, 300.0)),
     )
     return Market(hosts, now, habits, rng.randrange(1 << 30))
 
@@ -59,7 +66,7 @@ def settings_of(rng: random.Random) -> RentalSettings:
         follow_gains=False,
         max_nodes=rng.choice((1, 3, 12)),
         max_dollars_per_hour=rng.choice((0.5, 2.0, 10.0)),
-        budget_dollars=rng.choice((0.3, 2.0, 8.0)),
+        budget_dollars=rng.choice((1.0, 3.0, 10.0)),
     )
 
 
@@ -67,6 +74,8 @@ async def live(fleet: SimulatedFleet, hours: float) -> None:
     """Nodes rent for some hours: they end or lose their key at any moment, and go on or are replaced."""
     sim, rng, node = fleet.sim, fleet.rng, NODES[0]
     while sim.t < hours * HOUR:
+        fleet.clock_ahead_s = rng.choice(CLOCK_ERRORS_S)
+        fleet.unreported_gb_per_hour = rng.choice((0.0, UNREPORTED_GB_PER_HOUR))
         process = asyncio.create_task(fleet.rent(node))
         await watch(fleet, min(hours * HOUR, sim.t + rng.expovariate(1 / HOUR)), process)
         if rng.random() < REVOKED:
@@ -82,7 +91,7 @@ async def live(fleet: SimulatedFleet, hours: float) -> None:
 
 async def watch(fleet: SimulatedFleet, until_t: float, process: "asyncio.Task[None] | None" = None) -> None:
     """Check the market until a time, or until the process has ended; now and then a person halts or resumes."""
-    sim, began = fleet.sim, fleet.sim.now()
+    sim, began = fleet.sim, fleet.now()
     while sim.t < until_t and not (process and process.done()):
         wait_s = min(20.0, max(0.001, until_t - sim.t))
         await (asyncio.wait([process], timeout=wait_s) if process else asyncio.sleep(wait_s))
@@ -90,7 +99,7 @@ async def watch(fleet: SimulatedFleet, until_t: float, process: "asyncio.Task[No
             (sim.resume if sim.state.halt else sim.halt)()
         fleet.check()
         if process and fleet.renter.ledger.rentals:
-            assert sim.now() - max(began, fleet.renter.ledger.charged_at) < UNWATCHED_S, "nobody watches the budget"
+            assert fleet.now() - max(began, fleet.renter.ledger.charged_at) < UNWATCHED_S, "nobody watches the budget"
 
 
 async def life(fleet: SimulatedFleet, hours: float) -> None:
@@ -103,29 +112,32 @@ async def life(fleet: SimulatedFleet, hours: float) -> None:
     process = asyncio.create_task(fleet.rent(NODES[0]))
     await asyncio.sleep(1.0)
     await fleet.release_all()
-    await kill(process)
     assert [machine.machine_id for machine in fleet.market.existing()] == [foreign.machine_id]
+    check_estimate(fleet)
+    fleet.market.habits = replace(fleet.market.habits, trouble=0.0)
+    await asyncio.sleep(SETTLING_S)
+    await kill(process)
     check_books(fleet)
 
 
-def check_books(fleet: SimulatedFleet) -> None:
-    """Compare the bill with the budget and with the ledger."""
+def check_estimate(fleet: SimulatedFleet) -> None:
+    """Before the bill is final, the ledger may be too high by what a machine costs until its deadline."""
     machines = [machine for machine in fleet.market.every.values() if machine.order is not FOREIGN]
+    meter = TrafficCostMeter.start(TRAFFIC_PRICE, 0.0)
+    first_s = first_deadline(fleet.settings, 0.0) + fleet.settings.lag_seconds
+    prices = [machine.dollars_per_hour for machine in machines] + [PRICE_MAX] * (len(fleet.disks.names) - len(machines))
+    slack = sum(price * first_s / HOUR + meter.dollars_until(first_s) for price in prices)
     bill = fleet.bill()
     spent = fleet.renter.ledger.spent_dollars
-    assert bill <= fleet.settings.budget_dollars, f"the bill is {bill:.2f} dollars"
-
-    # The ledger cannot know what a host charges before it is listed, nor the machines that only a dead node knew.
-    if not fleet.disks.has_lost_orders and all(machine.host.dearer == 1 for machine in machines):
-        assert spent >= bill, f"the bill is {bill:.3f} dollars, but the ledger has only {spent:.3f}"
-
-    # A machine that never runs, or was never made, is charged until its first deadline.
-    first_h = (first_deadline(fleet.settings, 0.0) + fleet.settings.lag_seconds) / HOUR
-    slack = (len(fleet.disks.names) - len(machines)) * PRICE_MAX * first_h
-    for machine in machines:
-        has_run = machine.machine_id in fleet.deadlines_t
-        slack += machine.dollars_per_hour * (fleet.settings.lost_minutes / 60 if has_run else first_h)
     assert spent <= bill + slack, f"the bill is {bill:.2f} dollars, but the ledger has {spent:.2f}"
+
+
+def check_books(fleet: SimulatedFleet) -> None:
+    """Compare the final bill with the budget and with the ledger."""
+    bill = fleet.bill()
+    spent = fleet.renter.ledger.spent_dollars
+    assert bill <= fleet.settings.budget_dollars, f"the bill is {bill:.2f} of {fleet.settings.budget_dollars} dollars"
+    assert -0.001 <= spent - bill <= max(0.05 * bill, 0.1), f"the bill is {bill:.3f} dollars, the ledger has {spent:.3f}"
 
 
 def run(seed: int, trouble: float | None = None) -> SimulatedFleet:

@@ -3,6 +3,7 @@
     python -m tests.virtual.fault_schedule FOLDER --seeds 300
 
 The command skips the seeds that have passed in this folder before, and keeps the files of those that fail.
+It also fails unless nine in ten nights have reached a verdict on a trained net.
 """
 
 import argparse
@@ -14,11 +15,12 @@ import traceback
 from pathlib import Path
 
 from tests.support.virtual.cluster import virtual_cluster
-from tests.virtual.schedules.nights import NightSchedule
+from tests.virtual.schedules.nights import NO_VERDICT, NightSchedule
 from tests.virtual.schedules.schedule import InvariantViolation
 from tests.virtual.schedules.voters import FaultSchedule
 
 KINDS = {"voters": FaultSchedule, "nights": NightSchedule}
+NIGHTS_PER_MISSING_VERDICT = 10
 
 
 def choose_kind(seed):
@@ -71,7 +73,10 @@ def main():
             receipt.write_text(f"{outcome}\n")
         passed.append(seed)
     print(f"{len(passed)} of {len(passed) + len(failed)} seeds have passed; failed: {failed}")
-    return bool(failed)
+    nights = [(options.folder / f"{seed}.passed").read_text() for seed in passed if choose_kind(seed) == "nights"]
+    missing_count = sum(NO_VERDICT in line for line in nights)
+    print(f"{len(nights) - missing_count} of {len(nights)} nights that have passed reached a verdict")
+    return bool(failed) or missing_count > max(1, len(nights) // NIGHTS_PER_MISSING_VERDICT)
 
 
 if __name__ == "__main__":

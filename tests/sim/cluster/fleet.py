@@ -70,6 +70,8 @@ class SimulatedFleet:
         self.estimator = gpu_efficiency.RentedGpuEfficiencyMeter()
         self.killed_share = 0.0  # of the orders during which the process is killed
         self.drain_delay_s = 0.0  # of the response to a drain request, at most
+        self.clock_ahead_s = 0.0  # of the node that rents
+        self.unreported_gb_per_hour = 0.0  # of each running machine, each way
         self.nodes: dict[str, FakeNode] = {}  # by machine, until it is destroyed
         self._client = SimProposer(sim, "RENTER")
         self._known: set[str] = set()  # machines that the running process has had in its ledger
@@ -84,6 +86,10 @@ class SimulatedFleet:
         sim.every(orphan_shutdown.POLL_S, self._enforce_deadlines)
         sim.every(min(gpu_efficiency.GAP_MAX_S, METER_S * sim.plan.coarseness), self._poll_meter)
         sim.every(READING_S, self._read_traffic)
+
+    def now(self) -> float:
+        """The time on the clock of the node that rents."""
+        return self.sim.now() + self.clock_ahead_s
 
     # -- the cluster, as the renter sees it (RenterClusterProtocol)
 
@@ -174,6 +180,7 @@ class SimulatedFleet:
                 continue
             name = machine.machine_id
             node = self.nodes.get(name)
+            self.market.transfer_unreported(name, self.unreported_gb_per_hour * GB * orphan_shutdown.POLL_S / HOUR)
             self.deadlines_t.setdefault(name, self.sim.t + machine.order.lifetime_s - orphan_shutdown.POLL_S)
             if is_renter_up and node and node.up and (remaining_s := self.renter.grant_deadline(node.name)) is not None:
                 self.deadlines_t[name] = self.sim.t + remaining_s
@@ -207,7 +214,7 @@ class SimulatedFleet:
                 node.link.up.carried["control"] += sent
                 node.link.down.carried["control"] += received
                 self._readings[node.name] = TrafficReading(
-                    at=sim.now(), received_bytes=machine.received_bytes, sent_bytes=machine.sent_bytes
+                    at=self.now(), received_bytes=machine.received_bytes, sent_bytes=machine.sent_bytes
                 )
 
     def _bill_traffic(self, name: str) -> RentedMachine:
@@ -227,7 +234,7 @@ class SimulatedFleet:
 
     async def rent(self, node: str) -> None:
         """Run a process that has the role, until it is cancelled."""
-        settings, disks, account, now = self.settings, self.disks, self.account, self.sim.now
+        settings, disks, account, now = self.settings, self.disks, self.account, self.now
         loop, process = asyncio.get_running_loop(), asyncio.current_task()
 
         async def keep(ledger: Ledger) -> None:
@@ -247,6 +254,7 @@ class SimulatedFleet:
         disks.renter, disks.grant = node, grant.seq
         ledger = take_over_ledger(kept, grant, settings.plan, now(), settings.lag_seconds)
         self._known = set()
+        self._readings.clear()
         self._process = process
         self.renter = renter = Renter(settings, {account.name: account}, self, order, keep, now, ledger)
         async with asyncio.TaskGroup() as tasks:
@@ -258,7 +266,7 @@ class SimulatedFleet:
 
     async def release_all(self) -> None:
         """Have the running process end all machines; AssertionError unless that is proven in time."""
-        self.renter.ledger = self.renter.ledger.model_copy(update={"end_all_at": self.sim.now()})
+        self.renter.ledger = self.renter.ledger.model_copy(update={"end_all_at": self.now()})
         until = self.sim.t + END_S
         while not is_all_destroyed(self.renter.ledger, ["vast"], self.settings.proof_seconds):
             assert self.sim.t < until, f"still there: {self.renter.ledger.rentals}"

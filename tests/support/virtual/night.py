@@ -31,7 +31,7 @@ HOSTS = 16
 MACHINES_MAX = 3  # each costs about a CPU second per virtual minute
 DOLLARS_PER_HOUR = 0.4
 TRAFFIC_PRICE = TrafficPrice(download=0.005, upload=0.02)  # makes traffic about a quarter of the bill
-TIMINGS = MarketTimings(making_s=(1, 5), loading_s=(10, 25), listed_s=(0, 10), late_s=(0, 10))
+TIMINGS = MarketTimings(making_s=(1, 5), loading_s=(10, 25), listed_s=(0, 10), late_s=(0, 10), billed_s=25)
 PACE = Pace(work_s=10.0, shard_s=20.0, shard_games=500, shard_samples=50_000)
 RENTAL = {
     "max_nodes": MACHINES_MAX, "check_seconds": 15, "lag_seconds": 30, "proof_seconds": 10, "start_minutes": 1.5,

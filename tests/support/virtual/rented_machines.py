@@ -35,6 +35,7 @@ class Container:
     started_at: float
     ended_at: float | None = None
     deadline: float = 0.0  # of its watchdog
+    unreported_gb_per_hour: float = 0.0  # each way; billed, but missing from its counters
     restart_at: float = inf  # of its node
     ssh_server: object = None  # a virtual process, if the machine has a tunnel
 
@@ -79,13 +80,16 @@ class RentedMachines:
     def update(self):
         """Start and end containers as the market says, and bill their traffic."""
         computing = self.market.computing()
-        transferred_bytes = GB_PER_HOUR * GB * (self.cluster.scheduler.now - self._updated_at) / HOUR_S
+        hours = (self.cluster.scheduler.now - self._updated_at) / HOUR_S
+        transferred_bytes = GB_PER_HOUR * GB * hours
         self._updated_at = self.cluster.scheduler.now
         for name in self.running:
             self._restart_after_exit(name)
             if (server := self.containers[name].ssh_server) is not None and server.is_closed():
                 self.restart_ssh_server(name)
-            if self.containers[name].machine in computing:
+            container = self.containers[name]
+            if container.machine in computing:
+                self.market.transfer_unreported(container.machine.machine_id, container.unreported_gb_per_hour * GB * hours)
                 self._transfer(name, transferred_bytes, transferred_bytes)
             else:
                 self._end_container(name)
@@ -119,7 +123,8 @@ class RentedMachines:
             machine = container.machine
             price = machine.host.traffic_price
             hours = max(0.0, min(container.deadline, machine.stop_at) - self.cluster.scheduler.true_time()) / HOUR_S
-            dollars += hours * (machine.dollars_per_hour + GB_PER_HOUR * (price.download + price.upload))
+            gb_per_hour = GB_PER_HOUR + container.unreported_gb_per_hour
+            dollars += hours * (machine.dollars_per_hour + gb_per_hour * (price.download + price.upload))
         return dollars
 
     def _start_container(self, machine):

@@ -20,8 +20,8 @@ from tests.support.virtual.night import DOLLARS_PER_HOUR, MACHINES_MAX, OWNER, T
 CALM_S = 120.0  # the effects of a fault may last this long after its repair
 REACTION_S = 30.0  # for the leader to act on a withdrawal, and for a watchdog to end its machine
 AUDITED_GAMES = 300  # a liar with so many games must be found
-OVERCHARGE_S = 90.0  # for each machine: the ledger charges its start at the full price, and its end until it is proved
-TRAFFIC_ERROR = 0.2  # traffic is estimated on the high side until it is measured
+COST_ERROR_SHARE = 0.05  # by which the reported cost may end above the bill
+COST_ERROR_DOLLARS = 0.03
 STANDARD_ERRORS = 5.0  # honest games practically never deviate this far
 CLEAR_GAIN_ELO = 300.0
 LOSS_ELO_MAX = 50.0  # the gate may admit a slightly weaker net by chance
@@ -36,8 +36,6 @@ class NightInvariants:
         self._budget = budget
         self._now = night.cluster.scheduler.true_time
         self._disturbances = []  # true times at which some fault was active
-        self._watched_at = self._now()
-        self._disturbed_s = 0.0
         self._owner_seen_at = self._now()
         self._withdrawn_at_assignment = {}  # by job and node
         self._checked_withdrawals = set()
@@ -64,8 +62,6 @@ class NightInvariants:
         now = self._now()
         if is_disturbed:
             self.record_disturbance()
-            self._disturbed_s += now - self._watched_at
-        self._watched_at = now
 
         market = self._night.market
         if market.dollars() > self._budget:
@@ -185,22 +181,20 @@ class NightInvariants:
     def _check_cost(self, cost):
         market = self._night.market
         bill = market.dollars()
-        # A backup cannot know the machines that were ordered after it.
-        if cost["dollars"] < bill and all(machine.made_at < self._restored_at for machine in market.every.values()):
+        if not bill - 0.001 <= cost["dollars"] <= bill + max(COST_ERROR_DOLLARS, COST_ERROR_SHARE * bill):
             yield f"the summary reports {cost['dollars']:.4f} dollars, but the bill is {bill:.4f}"
-        for machine in market.every.values():
+
+        # The ledger's own count must not need the bill, for a machine that it has seen to its end and that hid nothing.
+        for container in self._night.machines.containers.values():
+            machine = container.machine
             rental = self._rentals.get(machine.order.name)
-            if rental and (rental.dollars < machine.dollars or rental.traffic_dollars < machine.traffic_dollars):
+            if rental is None or container.unreported_gb_per_hour or machine.ended_at > self._restored_at:
+                continue
+            if rental.dollars < machine.dollars or rental.traffic_dollars < machine.traffic_dollars:
                 yield (
                     f"the ledger has {rental.dollars:.4f} dollars for {rental.name}, with {rental.traffic_dollars:.4f} "
                     f"for traffic, but the bill is {machine.dollars:.4f}, with {machine.traffic_dollars:.4f}"
                 )
-        traffic = sum(machine.traffic_dollars for machine in market.every.values())
-        unwatched_s = MACHINES_MAX * self._disturbed_s + OVERCHARGE_S * len(market.every)
-        never_started = len(market.every) - len(self._night.machines.containers)
-        setup = never_started * TRAFFIC_PRICE.setup_download_dollars
-        if cost["dollars"] > bill + setup + TRAFFIC_ERROR * traffic + DOLLARS_PER_HOUR * unwatched_s / HOUR_S:
-            yield f"the summary reports {cost['dollars']:.4f} dollars, but the bill is only {bill:.4f}"
 
     def _check_strength(self, row):
         game = row["game"]
@@ -253,7 +247,10 @@ class NightInvariants:
     def _has_left_in_calm(self, node):
         if node == OWNER:
             return True
-        ended_at = self._night.machines.containers[node].ended_at
+        container = self._night.machines.containers[node]
+        if container.unreported_gb_per_hour:  # it may be destroyed without a handover
+            return False
+        ended_at = container.ended_at
         return not any(ended_at - CALM_S <= at <= ended_at for at in self._disturbances)
 
     def _check_withdrawals(self):
@@ -306,7 +303,7 @@ class NightInvariants:
             "withdrawals": self._withdrawn,
             "shards": {shard for shard in shards if shard.node not in self._withdrawn},
             "games": sum(row["games"] for row in self._night.status()["games"]),
-            "dollars": self._night.ledger.spent_dollars,
+            "dollars": round(self._night.ledger.spent_dollars + self._night.ledger.refunded_dollars, 9),
         }
 
     def check_restore(self, expected):
@@ -315,6 +312,8 @@ class NightInvariants:
         for part, value in expected.items():
             if not restored[part] >= value:
                 yield f"the restored cluster has lost {part}"
+        if self._night.ledger.rentals:
+            yield "the restored cluster has adopted machines of the one that made the backup"
         yield from self._check_no_withdrawn_shards(OWNER)
         yield from self._check_essential_nets()
 

@@ -2,9 +2,11 @@
 
 import logging
 import time
+from collections import Counter
 from dataclasses import replace
 
 from managers.rental.limits import budget_runway_s
+from managers.rental.traffic_costs import UNREPORTED_GB_PER_HOUR
 from p2p.exchange.retention.shard_retention import GB
 from tests.clouds.market import CallFault
 from tests.sim.cluster.learning_curves import LearningCurve
@@ -22,6 +24,7 @@ FAULTS = {
     "run_out_of_space": 1, "step_clock": 1, "boot_with_wrong_clock": 1,
     "lose_key": 1, "fail_provider_calls": 1, "lose_machine": 1, "lie": 3, "withdraw": 1,
     "crash_after_order": 2, "lose_order_response": 1, "crash_near_the_end": 1,
+    "boot_owner_with_wrong_clock": 2, "hide_traffic": 2,
 }  # fmt: skip
 TUNNEL_FAULTS = {"change_network": 2, "change_mapped_port": 1}  # the owners of odd seeds are behind NAT
 OTHER_ACTIONS = {"repair": 9}
@@ -32,6 +35,9 @@ BACKUP_ATTEMPTS = 3
 AIM_S = 120.0  # the longest wait for the moment of a fault
 HEALING_S = 420.0  # for the invariants to hold after the last repair; audits take some minutes
 SMALL_BUDGET_DOLLARS = (0.25, 0.45)  # runs out within the night
+HIDDEN_GB_PER_HOUR = 300.0  # with a large budget; a small one gets what its reserve is documented to cover
+VERDICT_S = 420.0  # the longest wait for the first verdict on a trained net
+NO_VERDICT = "no verdict"
 
 logger = logging.getLogger(__name__)
 
@@ -57,6 +63,7 @@ class NightSchedule(Schedule):
         )
         self.invariants = NightInvariants(self.night, self.history, self.budget)
         self._environment = API_KEY
+        self._drawn = Counter()  # the actions
 
     @property
     def names(self):
@@ -67,24 +74,58 @@ class NightSchedule(Schedule):
         logger.info("=== --budget %s, %s, %s", self.budget, self.settings, sorted(self.actions))
         self.start_node(OWNER)
         self.cluster.wait(lambda: self.has_started(OWNER))
+        if self._has_small_budget:  # it would be gone before any net is tested
+            self.run_until(self._count_verdicts, VERDICT_S)
         faults_end = time.monotonic() + FAULTS_S
         while time.monotonic() < faults_end:
             self.step(GAPS_S)
         if self.rng.random() < RESTORE_SHARE:  # last, because a restored cluster rents nothing without a new budget
             logger.info("=== the owner's disk is lost while machines are rented")
+            self._drawn["restore"] += 1
             self._recover_owner()
+            self._wait_for_verdict()
             self.sleep(20)
             self._back_up_and_restore()
         self.heal_and_check()
+        return self._describe()
+
+    def draw(self, weights):
+        choice = super().draw(weights)
+        if weights is self.actions and choice in {*FAULTS, *TUNNEL_FAULTS}:
+            self._drawn[choice] += 1
+        return choice
+
+    @property
+    def _has_small_budget(self):
+        return self.budget <= max(SMALL_BUDGET_DOLLARS)
+
+    def _count_verdicts(self):
+        """The games in which a net that was trained tonight has been tested and rated."""
+        learners = self.local(OWNER).state.learners.values()
+        return sum(any(learner.nets[net].job for net in learner.ladder_ratings) for learner in learners)
+
+    def _wait_for_verdict(self):
+        """Faults may have kept the night from doing anything, and then its checks would prove little."""
+        self.run_until(lambda: self.has_started(OWNER) and self._count_verdicts(), VERDICT_S)
+
+    def _describe(self):
+        nets = [net for learner in self.local(OWNER).state.learners.values() for net in learner.nets.values()]
+        tested_count = sum(net.gauntlet is not None for net in nets)
+        verdicts = f"verdicts in {count} games" if (count := self._count_verdicts()) else NO_VERDICT
+        faults = ", ".join(f"{count} {fault}" for fault, count in sorted(self._drawn.items()))
         summary = self.night.summary()
-        machines = len(self.night.market.every)
-        return f"{machines} machines. {summary['strength']['text']} {summary['cost']['text']}"
+        return (
+            f"{len(self.night.market.every)} machines, {tested_count} nets tested, {verdicts}; budget {self.budget}, "
+            f"bill {self.night.market.dollars():.3f}, reported {summary['cost']['dollars']:.3f}; {faults}. "
+            f"{summary['strength']['text']}"
+        )
 
     def heal_and_check(self, limit_s=HEALING_S):
         """The morning: repair everything, end the rental, read the summary, and restore a backup."""
         logger.info("=== morning")
         for name in self.names:
             self.repair(name)
+        self._wait_for_verdict()
         self.wait_for_invariants(self.invariants.check_running_night, limit_s, 10.0)
 
         # The owner removes a liar whose machine was gone before an audit could find it.
@@ -98,7 +139,6 @@ class NightSchedule(Schedule):
 
     def start_node(self, name):
         if name == OWNER:
-            self.cluster.set_clock(OWNER, 0.0)  # nobody contradicts the only voter (docs/guide/cluster.md)
             self.night.rent(self.budget, *self.settings, environment=self._environment)
         else:
             self.night.machines.restart_node(name)
@@ -122,6 +162,10 @@ class NightSchedule(Schedule):
         super().isolate(name)
         if self.rng.random() < 0.5:
             self.cluster.partition([name], [OUTSIDE])
+
+    def boot_owner_with_wrong_clock(self, _name):
+        """Nobody contradicts the only voter, so a clock that was ahead moves the cluster's time for good."""
+        self.boot_with_wrong_clock(OWNER)
 
     def run_out_of_space(self, name):
         """The disk still works, but retention deletes what it can."""
@@ -167,6 +211,12 @@ class NightSchedule(Schedule):
             self.invariants.record_disturbance()
             self.night.market.lose(self.rng.choice(machines).machine_id)
 
+    def hide_traffic(self, _name):
+        if names := self.night.machines.running:
+            container = self.night.machines.containers[self.rng.choice(names)]
+            container.unreported_gb_per_hour = UNREPORTED_GB_PER_HOUR if self._has_small_budget else HIDDEN_GB_PER_HOUR
+            self.invariants.record_disturbance()
+
     def lose_order_response(self, _name):
         self.night.market.script("rent", self.rng.choice((CallFault.LOST, CallFault.HALF_MADE)))
         self._wait_for_order()
@@ -178,7 +228,7 @@ class NightSchedule(Schedule):
 
     def crash_near_the_end(self, _name):
         """The owner stays away until the machines have ended themselves."""
-        if self.budget > max(SMALL_BUDGET_DOLLARS):
+        if not self._has_small_budget:
             return
         self.repair(OWNER)
         if self.run_until(lambda: self.has_started(OWNER) and budget_runway_s(self.night.ledger) < 240, FAULTS_S):
@@ -235,3 +285,5 @@ class NightSchedule(Schedule):
         self.start_node(OWNER)
         self.run_until(lambda: self.has_started(OWNER), AIM_S)
         self.wait_for_invariants(lambda: self.invariants.check_restore(expected), AIM_S, 5.0)
+        if self.night.market.existing():  # the restored cluster leaves them alone until its owner says otherwise
+            self.night.request("POST", "/admin/budget", {"end_all": True})

@@ -10,7 +10,7 @@ from tests.support.virtual.night import RentedNight
 from tests.tidy import ROOT
 from tests.virtual.schedules.history import History
 from tests.virtual.schedules.night_invariants import NightInvariants
-from tests.virtual.schedules.nights import NightSchedule
+from tests.virtual.schedules.nights import NO_VERDICT, NightSchedule
 from tests.virtual.schedules.planted_bugs import PATCHES
 
 
@@ -28,7 +28,7 @@ def test_by_morning_all_twelve_games_are_stronger_and_the_summary_is_true(cluste
     cluster.jobs.faults |= {"training": "hang"}
     night.sleep(300, until=lambda: not night.ledger.rentals)
     cluster.jobs.faults |= {"selfplay": "hang"}
-    night.sleep(60)
+    night.sleep(90)  # until the bill is final
 
     assert night.summary()["strength"]["text"] == "12 of 12 games got stronger."
     assert [*history.violations, *invariants.check_nothing_is_rented(), *invariants.check_morning()] == []
@@ -37,7 +37,7 @@ def test_by_morning_all_twelve_games_are_stronger_and_the_summary_is_true(cluste
 @pytest.mark.parametrize("seed", [5, 14])
 def test_the_invariants_hold_after_a_night_of_random_faults(tmp_path, seed):
     with virtual_cluster(tmp_path, seed=seed) as cluster:
-        NightSchedule(cluster, seed).run()
+        assert NO_VERDICT not in NightSchedule(cluster, seed).run()
 
 
 @pytest.mark.parametrize("patch", PATCHES, ids=lambda patch: patch.stem)

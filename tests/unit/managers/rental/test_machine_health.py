@@ -4,7 +4,7 @@ import pytest
 
 from managers.rental.auto_scaling import AutoScaler
 from managers.rental.cluster_view import ClusterView, RentedNodeActivity
-from managers.rental.ledger import AccountStatus, RentalPhase
+from managers.rental.ledger import AccountStatus, RentalPhase, Tunnel
 from managers.rental.machine_health import extend_deadlines_after_pause, update_rental_phases
 from managers.rental.provider import MachineStatus
 from managers.rental.traffic_costs import TrafficCostMeter, TrafficPrice
@@ -23,6 +23,18 @@ def test_a_machine_has_a_limited_time_to_start_and_its_host_is_blamed():
     it.look()
     assert it.phase(name) is RentalPhase.ENDING
     assert it.ledger.bad_hosts["vast/h1"].failures == it.ledger.failed_starts == 1
+
+
+@pytest.mark.parametrize(("tunnel_node", "failed_starts"), [("a", 1), ("b", 0)])
+def test_a_host_is_not_blamed_for_a_tunnel_that_only_another_node_could_open(tunnel_node, failed_starts):
+    it = LedgerHarness()
+    name = it.rent("aa")
+    it.ledger = it.ledger.with_tunnel(name, Tunnel(node=tunnel_node))
+    it.list("aa")
+    it.later(20 * 60)
+    it.look()
+    assert it.phase(name) is RentalPhase.ENDING
+    assert len(it.ledger.bad_hosts) == it.ledger.failed_starts == failed_starts
 
 
 @pytest.mark.parametrize("status", [MachineStatus.FAILED, MachineStatus.STOPPED])
