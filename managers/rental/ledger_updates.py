@@ -334,6 +334,7 @@ def _adopt_unknown_machine(names: Collection[str], machine: ListedMachine, age_s
     return Rental(
         name=f"{machine.name}.{machine.machine_id}" if is_duplicate else machine.name,
         provider=machine.provider,
+        machine_id=machine.machine_id,
         host=machine.host,
         spot=machine.spot,
         offered=machine.dollars_per_hour,

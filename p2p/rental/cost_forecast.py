@@ -169,14 +169,15 @@ def build_forecast(
     selected, reason = AutoScaler(settings).select_offers(ledger, choices, machines_max, now=0.0)
     offers = [choice.offer for choice in selected]
 
-    # Machines run until only the reserve for draining and destroying them is left.
+    # Machines run until only the reserve for draining, destroying and late bills is left.
     rate = sum(choice.price for choice in selected)
     traffic_rate = sum(offer.traffic_price.expected_dollars_per_hour for offer in offers)
     dollars = 0.0
     hours = None
     if offers and remaining:
         reserve_s = shutdown_reserve_s(settings, len(offers)) + MINUTE_S * settings.drain_minutes
-        dollars = remaining - (rate + traffic_rate) * reserve_s / HOUR_S
+        unreported_rate = sum(offer.traffic_price.reserve_dollars_per_hour for offer in offers)
+        dollars = remaining - (rate + traffic_rate + unreported_rate) * (reserve_s + settings.lag_seconds) / HOUR_S
         hours = (dollars - sum(offer.traffic_price.setup_download_dollars for offer in offers)) / (rate + traffic_rate)
 
     if not plan.machines:

@@ -52,7 +52,9 @@ def market_of(rng: random.Random, trouble: float | None, now: Callable[[], float
     ]
     drawn = rng.choice((0.0, 0.05, 0.2))
     habits = MarketTimings(
-        trouble=drawn if trouble is None else trouble, outbid_h=rng.choice((0.5, 5.0)), lost_h=rng.choice((2.0, 50.0)),
+        trouble=drawn if trouble is None else trouble,
+        outbid_h=rng.choice((0.5, 5.0)),
+        lost_h=rng.choice((2.0, 50.0)),
         billed_s=rng.choice((0.0, 300.0)),
     )
     return Market(hosts, now, habits, rng.randrange(1 << 30))
@@ -137,7 +139,9 @@ def check_books(fleet: SimulatedFleet) -> None:
     bill = fleet.bill()
     spent = fleet.renter.ledger.spent_dollars
     assert bill <= fleet.settings.budget_dollars, f"the bill is {bill:.2f} of {fleet.settings.budget_dollars} dollars"
-    assert -0.001 <= spent - bill <= max(0.05 * bill, 0.1), f"the bill is {bill:.3f} dollars, the ledger has {spent:.3f}"
+    assert -0.001 <= spent - bill <= max(0.05 * bill, 0.1), (
+        f"the bill is {bill:.3f} dollars, the ledger has {spent:.3f}"
+    )
 
 
 def run(seed: int, trouble: float | None = None) -> SimulatedFleet:

@@ -89,7 +89,9 @@ class RentedMachines:
                 self.restart_ssh_server(name)
             container = self.containers[name]
             if container.machine in computing:
-                self.market.transfer_unreported(container.machine.machine_id, container.unreported_gb_per_hour * GB * hours)
+                self.market.transfer_unreported(
+                    container.machine.machine_id, container.unreported_gb_per_hour * GB * hours
+                )
                 self._transfer(name, transferred_bytes, transferred_bytes)
             else:
                 self._end_container(name)

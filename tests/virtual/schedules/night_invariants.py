@@ -7,7 +7,6 @@ from math import hypot, inf, sqrt
 
 from managers.essentials import essential_nets
 from managers.rental.deadlines import shutdown_margin_s
-from managers.rental.ledger import HOUR_S
 from managers.rental.limits import first_lifetime_s
 from managers.state import commands
 from ringrift_core.config.rental_section import PROOF_MACHINES
@@ -15,7 +14,7 @@ from ringrift_core.evaluation.elo_conversion import elo_to_win_rate
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.ladder import EXPERT_ELOS
 from ringrift_core.registry.model_files import file_sha256
-from tests.support.virtual.night import DOLLARS_PER_HOUR, MACHINES_MAX, OWNER, TRAFFIC_PRICE
+from tests.support.virtual.night import MACHINES_MAX, OWNER
 
 CALM_S = 120.0  # the effects of a fault may last this long after its repair
 REACTION_S = 30.0  # for the leader to act on a withdrawal, and for a watchdog to end its machine

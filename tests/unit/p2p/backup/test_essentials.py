@@ -62,14 +62,14 @@ def test_a_champion_that_was_damaged_on_the_drive_is_copied_again(cluster):
 
 
 @pytest.mark.parametrize(("hours_later", "dollars"), [(0, 2), (3, 5), (1000, BUDGET)])
-def test_a_restore_charges_and_ends_the_machines_that_were_running(cluster, hours_later, dollars):
+def test_a_restore_charges_and_leaves_alone_the_machines_that_were_running(cluster, hours_later, dollars):
     cluster.rent()
     cluster.charge(7200)
     cluster.back_up()
     cluster.advance(3600 * hours_later)
     ledger = read_ledger(cluster.restore()[0].rental)
     assert ledger.spent_dollars == pytest.approx(dollars)
-    assert [rental.phase for rental in ledger.rentals.values()] == ["ending"]
+    assert [rental.phase for rental in ledger.rentals.values()] == []
     assert ledger.name_prefix == cluster.ledger.name_prefix
     assert ledger.end_all_at
 
@@ -85,7 +85,7 @@ def test_an_outdated_ledger_fails_the_backup_and_never_replaces_a_newer_one(clus
             cluster.back_up(node)
     for node in "ab":
         cluster.back_up(node)
-    assert len(read_ledger(cluster.restore()[0].rental).rentals) == 2
+    assert len(read_ledger(cluster.restore()[0].rental).past_machines) == 2
 
 
 def test_a_backup_without_records_restores_the_total_of_its_spending_history(cluster):

@@ -86,7 +86,7 @@ class Owner(OfflineClusterStub):
 
     async def end(self):
         self.renter.ledger = end_own_machines(self.ledger, self.clock())
-        await self.run(15)
+        await self.run(20)
 
 
 def assert_books_are_true(owner):
@@ -184,7 +184,7 @@ async def test_an_estimate_is_refunded_but_never_into_a_later_allowance():
 @threadless
 async def test_nothing_is_ordered_while_the_bill_cannot_be_read():
     world = World()
-    world.market.script("bill", *[CallFault.CLOSED] * 4)
+    world.market.script("bill", *[CallFault.CLOSED] * 8)
     owner = await Owner(world).run(2)
     assert not world.market.every
     assert "cannot read the bill" in owner.renter.waits

@@ -24,7 +24,7 @@ REQUEST = MachineRequest(provider="runpod", max_dollars_per_hour=0.4, max_nodes=
 @pytest.mark.parametrize(
     ("changes", "expected"),
     [
-        ({}, "about 9.6 hours, for 385.57 of the 400.00 dollars"),
+        ({}, "about 9.6 hours, for 382.23 of the 400.00 dollars"),
         ({}, "(no API key is set); assuming your maximum prices"),
         ({"max_dollars_per_hour": 5}, "only 12 of 100 machines can be rented: the total cost would be 5.20"),
         ({}, "a new Runpod account may run only 8 GPUs"),

@@ -135,7 +135,9 @@ class Fleet(OfflineClusterStub):
 def test_a_hundred_machines_come_and_go_quickly_and_cost_what_was_forecast():
     async def run():
         async with Fleet(100, budget=85).running() as fleet:
-            forecast = build_forecast(fleet.settings, 1, await fetch_offers(fleet.account, fleet.settings.machines[0]))
+            forecast = build_forecast(
+                fleet.settings, 1, 2 * await fetch_offers(fleet.account, fleet.settings.machines[0])
+            )
             assert await fleet.until(lambda: fleet.count(RentalPhase.JOINED) >= 90) < 20
             await fleet.until(lambda: fleet.count(RentalPhase.DRAINING))
             assert await fleet.until(lambda: not fleet.market.existing()) < 3
@@ -626,6 +628,7 @@ async def test_the_output_of_a_machine_that_did_not_join_is_read_before_it_is_de
 async def test_a_rental_begins_once_although_its_fleet_is_empty_for_a_moment():
     cluster = ScriptedCluster()
     await cluster.renter.scale_up()
+    cluster.provider.machines.clear()
     cluster.change_ledger(rentals={}, gains=begin_tracking(cluster.renter.ledger, 0, NOW))
     await cluster.renter.scale_up()
     assert (len(cluster.provider.orders), cluster.rental_beginnings) == (6, 1)

@@ -257,6 +257,12 @@ def test_nothing_is_rented_that_could_not_join(voter: str, own: str, settings: d
     assert view.join_problem.partition(":")[0] == obstacle.partition(":")[0]
 
 
+@pytest.fixture(autouse=True)
+def cluster_token(monkeypatch):
+    """A cluster of several nodes rents only with one."""
+    monkeypatch.setenv("RINGRIFT_CLUSTER_AUTH_TOKEN", "cluster-token-0123456789")
+
+
 class Owner:
     """Node a with a scripted provider, and with its ledger in memory. Nodes b and c are members too."""
 
@@ -357,7 +363,7 @@ async def test_a_new_budget_is_acted_on_at_once(owner):
     assert (len(dry_run.would_rent), dry_run.useful_nodes, dry_run.nothing_left) == (4, 4, False)
     assert list_phases(owner.stored) == ["starting", "starting"]
     environment = owner.provider.orders[0].environment
-    assert environment["RENTAL_SOURCE"] == "http://a.example:8770/package/abc"
+    assert environment["RENTAL_SOURCE"] == "http://127.0.0.1:8771/package/abc"
     assert environment["RENTAL_URL"] == "https://api.example"
 
 

@@ -122,7 +122,7 @@ def test_retry_after_is_obeyed_also_by_the_next_caller():
         assert (await calls.request(LIST, "1")).status == 429
         await calls.request(LIST, "1")
 
-    with pytest.raises(OrderRefusedError, match="for 1000 s: {}"):
+    with pytest.raises(OrderRefusedError, match=r"for 1000 s: \{\}"):
         provider.use(ask_twice)
     provider = Provider(status(429, Retry_After="50"), status(200))
 
