@@ -213,6 +213,7 @@ def played(run: LearningRun, one: str, other: str, games: int) -> dict[str, floa
     if name not in matches:
         game = str(run.start["game"])
         words = ["match", f"{one},{other}", "--game", game, "--games", str(games), "--seed", str(SEED)]
+        words += ["--processes", "1"]  # several matches run side by side
         environment = {**os.environ, "OMP_NUM_THREADS": "1"}
         process = subprocess.run(  # noqa: S603 - our own
             [RINGRIFT, *words, "--json"], stdout=subprocess.PIPE, text=True, check=True, env=environment

@@ -25,9 +25,10 @@ from ringrift_core.serving.evaluator_cache import EvaluatorCache
 from ringrift_core.serving.schemas import SIMS_MAX
 from ringrift_core.serving.search_scheduler import SearchQuery, SearchResult, SearchScheduler
 from ringrift_core.serving.web_game.difficulty_ladder import LADDER, DifficultyTier
+from ringrift_core.serving.web_game.move_encoding import encode_move
 from ringrift_core.serving.web_game.position_decoding import build_game, reset_last_standing_rounds
 from ringrift_core.serving.web_game.reply_check import select_winning_placements
-from ringrift_core.serving.web_game.request_schemas import WebCallerKind
+from ringrift_core.serving.web_game.request_schemas import PastMove, WebCallerKind
 from ringrift_core.serving.web_game.safe_moves import HangingMoveLookahead, is_overlength_line, list_accepted_moves
 from ringrift_core.serving.web_game.tier_player import TierPlayer
 from ringrift_core.storage import write_atomic
@@ -58,6 +59,7 @@ class RunningGame:
     rng: np.random.Generator
     moves: list[Move] = field(default_factory=list)  # without forced decisions
     last_claim_turn: int = 0  # the latest turn in which a region was claimed
+    history: list[PastMove] = field(default_factory=list)  # as the web game sends it, with forced moves
 
 
 class Contestant(Protocol):
@@ -149,9 +151,9 @@ class GameRunner:
             write_atomic(self._results, json.dumps(self._outcomes).encode())
 
 
-def play_game(pairing: Pairing) -> Steps[Outcome]:
-    """Play one game without the swap rule."""
-    start = Game.start(pairing.key, swap=False)
+def play_game(pairing: Pairing, start: Game | None = None) -> Steps[Outcome]:
+    """Play one game, by default with our rules and without the swap."""
+    start = start or Game.start(pairing.key, swap=False)
     position = Position(start.board, start.row)
     game = RunningGame(position, np.random.default_rng(pairing.seed))
     has_long_line = False
@@ -169,6 +171,8 @@ def play_game(pairing: Pairing) -> Steps[Outcome]:
                 game.moves.append(Move(seat, decision))
 
         has_long_line |= position.fields[at.PHASE] == at.LINES and is_overlength_line(position, decision)
+        if not position.fields[at.PENDING]:
+            game.history.append(encode_move(position, (decision,)))
         position.apply(decision)
         if position.fields[at.REGION_DUE]:
             game.last_claim_turn = position.fields[at.TURN]

@@ -1,10 +1,12 @@
 """WebGame: a game on our engine that writes its requests as the web game does, for benchmarks and tests."""
 
+from collections.abc import Sequence
+from functools import cache
 from typing import Any
 
 import msgspec
 
-from ringrift_core.game import Game
+from ringrift_core.game import Board, Game
 from ringrift_core.game.notation import Position
 from ringrift_core.serving.web_game.move_encoding import encode_cell_key, encode_move
 from ringrift_core.serving.web_game.request_schemas import WebCallerKind
@@ -17,7 +19,7 @@ class WebGame:
         """`with_snapshots`: include `history`, whose four boards for each move make requests as large as real ones."""
         self.game = game
         self._with_snapshots = with_snapshots
-        self._keys = {text: encode_cell_key(game.board, cell) for cell, text in enumerate(game.board.cell_text)}
+        self._keys = _map_cell_keys(game.board)
         self._moves: list[dict[str, Any]] = []
         self._snapshots: list[dict[str, Any]] = []
 
@@ -47,27 +49,37 @@ class WebGame:
 
     def build_request(self, difficulty: int = 5, caller: WebCallerKind = WebCallerKind.SERVER) -> dict[str, Any]:
         """The body of `/ai/move` for the current position."""
-        game = self.game
-        state = self.game.state()
-        keys = self._keys
-        game_state = {
-            "id": "generated",
-            "boardType": game.board.board_type,
-            "board": {
-                "stacks": {keys[cell]: {"rings": list(map(int, rings[::-1]))} for cell, rings in state["s"].items()},
-                "markers": {keys[cell]: {"player": seat} for cell, seat in state["m"].items()},
-                "collapsedSpaces": {keys[cell]: seat for cell, seat in state["c"].items()},
-            },
-            "players": [
-                {"playerNumber": seat, "ringsInHand": hand, "eliminatedRings": rings, "territorySpaces": cells}
-                for seat, (hand, rings, cells) in enumerate(zip(state["h"], state["e"], state["t"], strict=True), 1)
-            ],
-            "currentPlayer": game.player,
-            "currentPhase": game.phase,
-            "gameStatus": "active",
-            "moveHistory": list(self._moves),
-            "history": list(self._snapshots),
-            "rulesOptions": {"swapRuleEnabled": game.variant.swap},
-        }
-        request = {"game_state": game_state, "player_number": game.player, "difficulty": difficulty}
-        return request | ({"ai_type": "heuristic", "seed": 1} if caller is WebCallerKind.SERVER else {})
+        request = build_move_request(self.game, self._moves, difficulty, caller)
+        request["game_state"]["history"] = list(self._snapshots)
+        return request
+
+
+def build_move_request(game: Game, moves: Sequence[object], difficulty: int, caller: WebCallerKind) -> dict[str, Any]:
+    """Build the body of `/ai/move` for a position. `moves` led to it, and are in the web game's encoding."""
+    state = game.state()
+    keys = _map_cell_keys(game.board)
+    game_state = {
+        "id": "generated",
+        "boardType": game.board.board_type,
+        "board": {
+            "stacks": {keys[cell]: {"rings": list(map(int, rings[::-1]))} for cell, rings in state["s"].items()},
+            "markers": {keys[cell]: {"player": seat} for cell, seat in state["m"].items()},
+            "collapsedSpaces": {keys[cell]: seat for cell, seat in state["c"].items()},
+        },
+        "players": [
+            {"playerNumber": seat, "ringsInHand": hand, "eliminatedRings": rings, "territorySpaces": cells}
+            for seat, (hand, rings, cells) in enumerate(zip(state["h"], state["e"], state["t"], strict=True), 1)
+        ],
+        "currentPlayer": game.player,
+        "currentPhase": game.phase,
+        "gameStatus": "active",
+        "moveHistory": list(moves),
+        "rulesOptions": {"swapRuleEnabled": game.variant.swap},
+    }
+    request = {"game_state": game_state, "player_number": game.player, "difficulty": difficulty}
+    return request | ({"ai_type": "heuristic", "seed": 1} if caller is WebCallerKind.SERVER else {})
+
+
+@cache
+def _map_cell_keys(board: Board) -> dict[str, str]:
+    return {text: encode_cell_key(board, cell) for cell, text in enumerate(board.cell_text)}

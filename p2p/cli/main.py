@@ -284,13 +284,33 @@ def match(
         int, typer.Option(min=1, max=100_000, help="Number of games, rounded up to full seat rotations.")
     ] = 100,
     seed: Annotated[int, typer.Option(min=0, help="Seed for the openings and players.")] = 1,
+    empty_board: Annotated[
+        bool, typer.Option("--empty-board", help="Start from the empty board, as people do, instead of the book.")
+    ] = False,
+    variety: Annotated[
+        list[int] | None,
+        typer.Option(metavar="N", help="Let the Nth agent vary its opening, as it does against people. Repeatable."),
+    ] = None,
+    processes: Annotated[
+        int | None, typer.Option(min=1, help="Most processes for searches on the CPU.", show_default="one per core")
+    ] = None,
     as_json: JsonOption = False,
 ) -> None:
     """Play a match in which every player takes every seat; prints the shares of first places with 95 % bounds."""
     from ringrift_core.commands.match import run_match_command
 
     compile_kernels()
-    typer.echo(run_match_command(resolve_game(game, board_type, num_players), agents, games, seed, as_json=as_json))
+    report = run_match_command(
+        resolve_game(game, board_type, num_players),
+        agents,
+        games,
+        seed,
+        as_json=as_json,
+        from_empty_board=empty_board,
+        varied=variety or (),
+        processes=processes,
+    )
+    typer.echo(report)
 
 
 @app.command()

@@ -26,7 +26,7 @@ from ringrift_core.players.factory import NamedEvaluator, build_player, load_mov
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, EXPERT_V1, LEVEL_PREFIX
 from ringrift_core.players.policy_player import create_level_player
 from ringrift_core.players.search_player import SearchPlayer
-from ringrift_core.players.variety import choose_varied_decision, widen_root
+from ringrift_core.players.variety import choose_varied_decision
 from ringrift_core.search.batched_search import BatchedSearch, RootResults, summarize_root
 from ringrift_core.search.factory import create_search
 from ringrift_core.search.search_limit import SearchLimit
@@ -115,8 +115,7 @@ class PlayEngine:
             return EngineMove(int(player.choose(position.to_batch(), ONLY_INDEX)[0]), None)
 
         evaluator = self._load_evaluator(who, position.config_key).evaluator
-        settings = widen_root(SETTINGS) if varies else SETTINGS
-        search = create_search(position.board, position.variant.players, 1, settings)
+        search = create_search(position.board, position.variant.players, 1, SETTINGS)
         seeds = self._rng.integers(1, LEHMER_MODULUS, 1)
         sims_max = (sims or 0) if seconds is None else SEARCHED_CELLS_MAX // position.board.cell_count
         roots = SearchLimit(sims_max, seconds).run_search(search, evaluator, ONLY_INDEX, position.state[None], seeds)

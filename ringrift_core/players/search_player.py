@@ -8,7 +8,7 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
 from ringrift_core.players.baselines import is_in_first_turns
-from ringrift_core.players.variety import choose_varied_decision, widen_root
+from ringrift_core.players.variety import choose_varied_decision
 from ringrift_core.search.batched_search import BatchedSearch, RootSummary, summarize_root
 from ringrift_core.search.evaluator import Evaluator, runs_on_gpu
 from ringrift_core.search.factory import create_search
@@ -21,7 +21,7 @@ TIMED_SLOTS_MAX = 16  # timed searches may be long, and their trees large
 
 
 class SearchPlayer:
-    """Chooses the best decision of a search without noise, or a nearly equal one after `enable_variety`."""
+    """Chooses the best decision of a search without noise. After `enable_variety`, it varies its opening."""
 
     def __init__(
         self,
@@ -41,8 +41,8 @@ class SearchPlayer:
         self.name = name
         self._evaluator = evaluator
         self._limit = SearchLimit(sims, seconds)
-        self._on_gpu = runs_on_gpu(evaluator)
-        slots_max = GPU_SLOTS_MAX if self._on_gpu else SLOTS_MAX
+        self.on_gpu = runs_on_gpu(evaluator)
+        slots_max = GPU_SLOTS_MAX if self.on_gpu else SLOTS_MAX
         self._slots_max = slots_max if seconds is None else TIMED_SLOTS_MAX
         self._rng = rng
         self._settings = settings or default_settings(NEWEST_SEARCH)
@@ -52,16 +52,14 @@ class SearchPlayer:
         self.last_summary: RootSummary | None = None  # the search of the first game in the latest call of `choose`
 
     def enable_variety(self) -> None:
-        """Choose among nearly equal decisions from now on, as an opponent for people should."""
+        """Choose among nearly equal decisions in the opening, as an opponent for people should."""
         self._varies = True
-        self._settings = widen_root(self._settings)
-        self._search = None
 
     def can_run_concurrently(self, other: Self) -> bool:
         """Whether two players gain from choosing in parallel threads: both wait for a GPU, and they share no state."""
         is_separate = self._evaluator is not other._evaluator and self._rng is not other._rng
         is_timed = self._limit.seconds is not None or other._limit.seconds is not None
-        return self._on_gpu and other._on_gpu and is_separate and not is_timed
+        return self.on_gpu and other.on_gpu and is_separate and not is_timed
 
     def choose(self, batch: GameBatch, rows: IntArray) -> IntArray:
         """Search each game in `rows`, and return the chosen decisions, [k]."""
@@ -85,6 +83,6 @@ class SearchPlayer:
         search = self._search
         players = batch.variant.players
         if search is None or (search.board, search.players) != (batch.board, players) or search.slots < games:
-            search = create_search(batch.board, players, games, self._settings, parallel_leaves=self._on_gpu)
+            search = create_search(batch.board, players, games, self._settings, parallel_leaves=self.on_gpu)
             self._search = search
         return search

@@ -1,11 +1,13 @@
-"""Varies the decisions of a search against people, so that a game that was won once cannot be repeated.
+"""Varies the opening of a search against people, so that a game that was won once cannot be repeated.
 
-The terminal, the dashboard and the web game all choose here. Matches, hints and reviews take the best decision.
+Small losses add up: a third of a point of win probability per decision is most of a player's chances in a long game.
+So only the first rounds have an allowance for variety. After them, the player is the one that gauntlets measure.
+
+The terminal, the dashboard and the web game all choose here. Gauntlets, hints and reviews take the best decision.
 """
 
-from collections.abc import Collection, Sequence
-from dataclasses import replace
-from math import sqrt
+from collections.abc import Collection, Mapping, Sequence
+from statistics import fmean
 from typing import NamedTuple
 
 import numpy as np
@@ -16,15 +18,23 @@ from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.state_vector import StateVector
 from ringrift_core.search.batched_search import BatchedSearch
 from ringrift_core.search.kernels.graph_proofs import EFFORT_MAX, LARGE_BOARD_DIVISOR
-from ringrift_core.search.settings import AnySettings, PuctSettings
 from ringrift_core.search.win_finder import WIN_CELLS_MAX, can_win_this_turn
 
-CHANCE_LOSS_MAX = 0.02  # the win probability that a decision may give up in an even game
-VALUE_NOISE = 0.1  # the assumed error of a win probability that rests on one visit
-SUPPORT_SHARE_MIN = 0.1  # a decision needs this share of the best decision's visits, and of its policy target
-TRUSTED_VISITS = 16  # this many visits replace those shares, because a long search favours one of equal decisions
-FIRST_REPLY_CHANCE_MIN = 0.55  # with two players, any first reply that keeps this win probability may be drawn
-ROOT_WIDTH_MIN = 0.125  # with the default width, a short search often visits only one decision
+CANDIDATES_MAX = 4  # further ones add little variety, and have the largest losses
+TARGET_SHARE_MIN = 0.1  # of the best decision's policy target; the value of a decision below that is not trusted
+TRUSTED_VISITS = 16  # this many visits replace that share, because a long search favours one of equal decisions
+
+
+class Allowance(NamedTuple):
+    """The win probability that a decision may give up on average, in an even game. It falls linearly to zero."""
+
+    first_round: float
+    rounds: int
+
+
+USUAL_ALLOWANCE = Allowance(first_round=0.007, rounds=4)
+# With two players, seat 2 often has one clearly best decision for several turns, so it spends some of its lead.
+SECOND_SEAT_ALLOWANCE = Allowance(first_round=0.02, rounds=10)
 
 
 class DecisionEstimate(NamedTuple):
@@ -35,13 +45,6 @@ class DecisionEstimate(NamedTuple):
     target: float  # the decision's share of the policy target
 
 
-def widen_root(settings: AnySettings) -> AnySettings:
-    """Adapt a search's settings so that it has alternatives to choose from. Version 1 always visits several."""
-    if isinstance(settings, PuctSettings):
-        return replace(settings, root_width=max(settings.root_width, ROOT_WIDTH_MIN))
-    return settings
-
-
 def choose_varied_decision(
     search: BatchedSearch,
     slot: int,
@@ -49,16 +52,19 @@ def choose_varied_decision(
     rng: np.random.Generator,
     allowed: Collection[int] | None = None,
 ) -> int:
-    """Draw one of the decisions that the finished search of `state` in `slot` rates nearly as high as its best one.
+    """Choose a decision after the search of `state` in `slot`: in the opening a nearly equal one, and later the best.
 
     If the search's root is restricted, `allowed` must hold its decisions.
     """
     roots = search.roots(np.array([slot]))
     # First placements differ little in value, but a policy offers only a few, and a game can be forced from there on.
-    if is_board_empty(search.board, state):
+    if state[at.TURN] == 1 and is_board_empty(search.board, state):
         return int(rng.choice(sorted(allowed or roots.legal.ids.tolist())))
 
     best_decision = int(roots.best[0])
+    loss_max = compute_allowed_loss(state)
+    if loss_max == 0:
+        return best_decision
     branches = search.root_branches(slot)
     if best_decision not in branches:  # the search has ended before it could compare decisions
         return best_decision
@@ -69,12 +75,7 @@ def choose_varied_decision(
         decision: DecisionEstimate(branch.values[agent - 1], branch.visits, targets[decision])
         for decision, branch in branches.items()
     }
-    candidates = {decision for decision in branches if is_nearly_equal(estimates[decision], estimates[best_decision])}
-    # Seat 2 often has one clearly best decision for several turns, so it spends some of its lead on variety.
-    is_first_reply = (state[at.SEATS], state[at.TURN], state[at.PHASE]) == (2, 2, at.PLACEMENT)
-    if is_first_reply and estimates[best_decision].chance < 1:
-        candidates |= {decision for decision in branches if estimates[decision].chance >= FIRST_REPLY_CHANCE_MIN}
-    drawn_decision = int(rng.choice(sorted(candidates)))
+    drawn_decision = int(rng.choice(select_candidates(estimates, best_decision, loss_max)))
 
     # A search verifies only its best decision, so any other one needs the same check here.
     if drawn_decision != best_decision and allows_winning_reply(search.board, state, branches[drawn_decision].line):
@@ -82,24 +83,34 @@ def choose_varied_decision(
     return drawn_decision
 
 
+def compute_allowed_loss(state: StateVector) -> float:
+    """Return the mover's allowance for one decision. It follows from the turn alone, because servers keep no games."""
+    seats = int(state[at.SEATS])
+    allowance = SECOND_SEAT_ALLOWANCE if seats == state[at.PLAYER] == 2 else USUAL_ALLOWANCE
+    finished_rounds = (int(state[at.TURN]) - 1) // seats
+    return allowance.first_round * max(0.0, 1 - finished_rounds / allowance.rounds)
+
+
+def select_candidates(estimates: Mapping[int, DecisionEstimate], best_decision: int, loss_max: float) -> list[int]:
+    """List the best decision and its most promising alternatives, so that their mean loss is at most `loss_max`."""
+    best = estimates[best_decision]
+    # The limit shrinks with the variance of the result, so that a certain win is never traded for a likely one.
+    mean_loss_max = loss_max * max(0.0, 4 * best.chance * (1 - best.chance))
+    losses = {best_decision: 0.0}
+    for decision, estimate in sorted(estimates.items(), key=lambda item: -item[1].target):
+        is_trusted = estimate.target >= TARGET_SHARE_MIN * best.target or estimate.visits >= TRUSTED_VISITS
+        # A proven loss has no share of the target, and a proven win takes all of it.
+        if decision == best_decision or estimate.target == 0 or not is_trusted:
+            continue
+        loss = max(0.0, best.chance - estimate.chance)
+        if len(losses) < CANDIDATES_MAX and fmean([*losses.values(), loss]) <= mean_loss_max:
+            losses[decision] = loss
+    return list(losses)
+
+
 def is_board_empty(board: Board, state: StateVector) -> bool:
     """Whether no ring has been placed yet."""
     return not state[at.CODE : at.CODE + board.cell_count].any()
-
-
-def is_nearly_equal(estimate: DecisionEstimate, best: DecisionEstimate) -> bool:
-    """Whether a decision is about as good as the best one, and has been searched enough to trust that."""
-    if estimate.target == 0 and best.target > 0:  # a proven win takes the whole target
-        return False
-    is_minor = estimate.visits < SUPPORT_SHARE_MIN * best.visits or estimate.target < SUPPORT_SHARE_MIN * best.target
-    if is_minor and estimate.visits < TRUSTED_VISITS:
-        return False
-
-    # A short search cannot tell close values apart, so the standard error widens the margin.
-    margin = CHANCE_LOSS_MAX + VALUE_NOISE / sqrt(max(1, best.visits))
-    # The margin shrinks with the variance of the result, so that a certain win is never traded for a likely one.
-    variance = max(0.0, 4 * best.chance * (1 - best.chance))
-    return estimate.chance >= best.chance - margin * variance
 
 
 def allows_winning_reply(board: Board, state: StateVector, line: Sequence[int]) -> bool:

@@ -44,7 +44,7 @@ class SearchQuery:
     until: float  # when the search is cut short
     root_logits: Mapping[int, float] | None = None  # restricts the root to these decisions; None allows all legal ones
     settings: AnySettings = LEVEL_SETTINGS
-    variety_rng: np.random.Generator | None = None  # if given, it draws `best` from the nearly equal decisions
+    variety_rng: np.random.Generator | None = None  # if given, it varies `best` in the opening
     may_shorten: bool = False  # whether to run only SHORT_SIMS_MAX simulations rather than wait for a slot
 
 

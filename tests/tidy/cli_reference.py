@@ -64,8 +64,9 @@ NOTES = {
     ),
     "ringrift match": (
         "AGENTS are separated by commas; the last one takes the remaining seats. With `--json`: `game`, `games`, "
-        "`players`, each with `agent`, `player`, `wins`, `mean_rank`, `share`, `low`, `high` (95 %, over blocks). "
-        "Games start from different openings of the book, or from random ones if the book has too few."
+        "`distinct_games` and `players`, each with `agent`, `player`, `wins`, `wins_by_seat` (the seat in which it "
+        "began), `mean_rank`, `share`, `low`, `high` (95 %, over blocks). Without `--empty-board`, games start from "
+        "different openings of the book, or from random ones if the book has too few."
     ),
     "ringrift gauntlet": (
         "Exit code 0 when the candidate passed, 1 when it did not (failed or undecided), 130 after Ctrl-C. The "

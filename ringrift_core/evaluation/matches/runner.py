@@ -65,6 +65,13 @@ class MatchResult:
         """Mean rank of each player."""
         return tuple(sum(game.ranks[i] for game in self.games) / len(self.games) for i in range(len(self.names)))
 
+    def wins_by_seat(self, player: int) -> list[int]:
+        """Number of games that a player won, by the seat in which it began; a swap does not change that seat."""
+        wins = [0] * len(self.names)
+        for game in self.games:
+            wins[(player - game.rotation) % len(self.names)] += game.winner == player
+        return wins
+
     def blocks(self, player: int = 0) -> list[int]:
         """Number of blocks in which the player won 0, 1, .. P of the P games, [P + 1]."""
         return match_file.count_blocks_by_wins([game.winner for game in self.games], len(self.names), player)

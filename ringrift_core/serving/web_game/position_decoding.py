@@ -5,6 +5,7 @@ Kernels do not check their input, so everything that they rely on is checked her
 """
 
 from collections import Counter
+from itertools import groupby
 from typing import Any
 
 from ringrift_core.errors import InvalidArgumentError, RulesError
@@ -15,6 +16,7 @@ from ringrift_core.game.rules import array_layout as at
 from ringrift_core.serving.web_game.request_schemas import GameState, PastMove, Point, RulesOptions
 
 HEX_LINE_LENGTH = 4  # the web game detects no shorter line on hex boards, whatever the number of players
+TURN_MAX = 10_000  # a state has 16 bits for the turn, and a search counts on from there
 TURN_OPENERS = frozenset({"place_ring", "skip_placement", "no_placement_action"})
 PASSIVE_PREFIXES = ("no_", "skip_", "swap_")
 
@@ -43,6 +45,7 @@ def build_position(state: GameState) -> Position:
 
     _write_board(position, state)
     _restore_mid_turn_state(position, state)
+    position.state[at.TURN] = _count_turns(state)
     reset_last_standing_rounds(position.state)
     _defer_territory_win(position)
     if not position.legal_decisions():
@@ -99,6 +102,12 @@ def _write_board(position: Position, state: GameState) -> None:
     for player in players:
         position.state[at.ELIMINATED + player.player_number] = player.eliminated_rings
         position.state[at.TERRITORY + player.player_number] = player.territory_spaces
+
+
+def _count_turns(state: GameState) -> int:
+    """Count the turns that have begun, by the changes of the mover. Variety depends on this number."""
+    movers = [*(move.player for move in state.move_history), state.current_player]
+    return min(TURN_MAX, sum(1 for _ in groupby(movers)))
 
 
 def _restore_mid_turn_state(position: Position, state: GameState) -> None:

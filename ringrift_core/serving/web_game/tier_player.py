@@ -15,7 +15,7 @@ from ringrift_core.game.notation import Position
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.players.factory import NamedEvaluator
 from ringrift_core.players.policy_player import PLAUSIBLE_PRIOR_MIN
-from ringrift_core.players.variety import is_board_empty, widen_root
+from ringrift_core.players.variety import is_board_empty
 from ringrift_core.search.settings import NEWEST_SEARCH, default_settings
 from ringrift_core.serving.search_scheduler import SearchQuery, SearchResult
 from ringrift_core.serving.web_game.difficulty_ladder import DifficultyTier
@@ -26,7 +26,7 @@ from ringrift_core.serving.web_game.ring_race import WINNING_CHANCE, list_race_e
 from ringrift_core.serving.web_game.safe_moves import HangingMoveLookahead
 from ringrift_core.serving.web_game.turn_planner import PlannedDecision, TurnPlanner
 
-TOP_SETTINGS = widen_root(default_settings(NEWEST_SEARCH))
+TOP_SETTINGS = default_settings(NEWEST_SEARCH)
 SQUARE8_CENTRE = range(2, 6)
 IMPLAUSIBLE_PENALTY = 1000.0  # subtracted from implausible logits, which then win only if all others hang the game
 

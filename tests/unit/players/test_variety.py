@@ -1,41 +1,68 @@
-"""Opponents of people vary their decisions, but only among nearly equal ones."""
+"""Opponents of people vary their opening, but only among nearly equal decisions."""
 
 import numpy as np
 import pytest
 from rich.console import Console
 
 from ringrift_core.commands.play import make_agents
-from ringrift_core.game import Game
+from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.play.engine import PlayEngine, PositionSnapshot
 from ringrift_core.players import variety
+from ringrift_core.players.factory import build_player
 from ringrift_core.players.names import EXPERT_V2, expert_net_path
-from ringrift_core.players.variety import DecisionEstimate, allows_winning_reply, is_nearly_equal
+from ringrift_core.players.variety import (
+    DecisionEstimate,
+    allows_winning_reply,
+    compute_allowed_loss,
+    select_candidates,
+)
 
 NET_FILE = expert_net_path(ConfigKey("hex8", 2), EXPERT_V2)
 
 
 @pytest.mark.parametrize(
-    ("best_chance", "chance", "visits", "target", "expected"),
+    ("best_chance", "chance", "visits", "target", "is_candidate"),
     [
-        (0.5, 0.475, 20, 0.1, True),
-        (0.5, 0.46, 100, 0.5, False),
-        (0.5, 0.6, 5, 0.5, False),
-        (0.5, 0.5, 12, 0.01, False),
+        (0.5, 0.485, 8, 0.1, True),
+        (0.5, 0.475, 100, 0.5, False),
+        (0.5, 0.6, 5, 0.01, False),
+        (0.865, 0.858, 55, 0.01, True),
         (1.0, 1.0, 100, 0.0, False),
         (1.0, 0.999, 100, 0.5, False),
         (0.01, 0.0, 100, 0.5, False),
     ],
 )
-def test_an_alternative_needs_a_similar_value_and_enough_support(best_chance, chance, visits, target, expected):
-    best = DecisionEstimate(best_chance, visits=100, target=0.5)
-    assert is_nearly_equal(DecisionEstimate(chance, visits, target), best) == expected
+def test_an_alternative_needs_a_similar_value_and_enough_support(best_chance, chance, visits, target, is_candidate):
+    estimates = {7: DecisionEstimate(best_chance, visits=100, target=0.5), 8: DecisionEstimate(chance, visits, target)}
+    assert select_candidates(estimates, 7, loss_max=0.01) == ([7, 8] if is_candidate else [7])
 
 
-def test_a_long_search_keeps_alternatives_with_a_small_share_of_its_visits():
-    best = DecisionEstimate(0.865, visits=756, target=0.8)
-    assert is_nearly_equal(DecisionEstimate(0.858, visits=55, target=0.05), best)
-    assert not is_nearly_equal(DecisionEstimate(0.846, visits=30, target=0.05), best)
+def test_the_candidates_are_few_and_share_one_allowance():
+    def select(*chances: float) -> list[int]:
+        estimates = {i: DecisionEstimate(chance, 20, 1 / (i + 1)) for i, chance in enumerate(chances)}
+        return select_candidates(estimates, 0, loss_max=0.01)
+
+    assert select(0.5, 0.482, 0.482, 0.495) == [0, 1, 3]
+    assert select(*[0.5] * 6) == [0, 1, 2, 3]
+
+
+@pytest.mark.parametrize(("game", "turns"), [("hex8_2p", 20), ("square8_4p", 16)])
+def test_after_the_opening_a_player_with_variety_takes_the_best_decision(game, turns):
+    key = ConfigKey.parse(game)
+    batch = GameBatch.start(game, 3)
+    differing_turns = []
+    while len(rows := np.flatnonzero(~batch.over & (batch.states[:, at.TURN] <= turns + 4))):
+        # A search breaks ties by its seed, so both players start from the same generator.
+        varied, plain = (build_player("heuristic:8", key, np.random.default_rng(batch.plies)) for _ in range(2))
+        varied.enable_variety()
+        decisions = varied.choose(batch, rows)
+        differing_turns += batch.states[rows[decisions != plain.choose(batch, rows)], at.TURN].tolist()
+        batch.apply(decisions, rows)
+        batch.advance()
+    assert batch.states[:, at.TURN].max() > turns + 4
+    assert 1 < max(differing_turns) <= turns
 
 
 def test_the_first_placement_differs_by_more_than_a_symmetry():
@@ -46,12 +73,18 @@ def test_the_first_placement_differs_by_more_than_a_symmetry():
     assert len(openings) >= 10
 
 
-def test_the_first_reply_varies_although_one_placement_is_clearly_best():
-    game = Game.start("square8_2p", swap=False)
-    for ply in ("P 3,5 1", "M 3,5>5,3", "NL", "NT"):
-        game.play(ply)
-    _, computer = make_agents(["human", "expert-v3:64"], game.config_key, 1, Console(), input)
-    assert len({computer.choose(game) for _ in range(10)}) >= 4
+def test_only_the_second_of_two_seats_has_a_larger_allowance():
+    def list_allowances(key: str) -> list[float]:
+        game = Game.start(key, swap=False)
+        allowances = []
+        for ply in ("P 3,5 1", "M 3,5>5,3"):
+            allowances.append(compute_allowed_loss(game.row))
+            game.play(ply)
+        game.advance()
+        return [*allowances, compute_allowed_loss(game.row)]
+
+    assert list_allowances("square8_2p") == [0.007, 0.007, 0.02]
+    assert list_allowances("square8_3p") == [0.007] * 3
 
 
 def test_a_winning_reply_is_found_only_at_the_end_of_a_losing_turn():

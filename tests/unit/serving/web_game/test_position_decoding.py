@@ -67,6 +67,13 @@ def test_positions_built_from_the_board_have_the_legal_moves_of_the_replayed_gam
     assert checked >= RARE_PLIES
 
 
+def test_the_turn_is_counted_from_the_history():
+    web_game = WebGame(Game.start("square8_2p", swap=False))
+    for ply in ("P 3,5 1", "M 3,5>5,3", "NL", "NT", "P 0,0 1", "M 0,0>0,2", "NL", "NT", "P 7,7 1"):
+        web_game.play(ply)
+        assert build_position(parse_state(web_game)).fields[at.TURN] == web_game.game.turn
+
+
 def test_positions_before_and_after_a_swap():
     web_game = WebGame(Game.start("hex8_2p"))
     for ply in ("P 0,0 2", "M 0,0>2,0", "NL", "NT", "SW", "P -1,2 1", "M -1,2>-1,3", "NL", "NT", "SP"):
