@@ -27,7 +27,7 @@ from managers.state.commands import AddNet, Promote, QueueGauntlet
 from managers.state.ports import BusyError, Consensus
 from managers.state.proposer import Proposer
 from managers.state.records.base import truncate
-from managers.state.records.learners import Learner, NetStatus, Reign
+from managers.state.records.learners import SKIPPED_GAUNTLET, Learner, NetStatus, Reign
 from managers.state.records.tasks import GauntletTask, is_dry_run_gauntlet
 from managers.state.reducers.apply_command import derive_seed
 from ringrift_core.errors import InvalidArgumentError, RingriftError
@@ -41,7 +41,6 @@ REFUSED_MAX = 100  # refused requests that are remembered
 ACCEPT_S = 2.0  # how long `submit` waits for a request to reach the state; reading a net may take longer
 POLL_S = 1.0  # pause between two polls of a ticket while the state does not change
 NOT_INSTALLED = "the net is now champion, but its file is not installed yet: check the status of the node"
-SKIPPED = "promotion.skip_gauntlet (RINGRIFT_SKIP_GAUNTLET) is set"
 
 
 class ManualPromotion:
@@ -292,7 +291,7 @@ class ManualPromotion:
 
         # Promote without a gauntlet.
         if request.force or settings.promotion.skip_gauntlet:
-            reason = request.reason if request.force else SKIPPED
+            reason = request.reason if request.force else SKIPPED_GAUNTLET
             context = build_promotion_context(learner)
             decision = PromotionPolicy().force(request.config_key, net.sha256, net.rules_digest, context, reason)
             if not decision.promoted:

@@ -2,10 +2,13 @@
 
 from collections.abc import Iterable, Iterator
 from itertools import dropwhile
+from typing import Literal
 
 from managers.runtime.condition import Condition, ConditionType, Severity
-from managers.state.records.learners import Learner
+from managers.state.records.learners import SKIPPED_GAUNTLET, Learner
+from managers.state.records.rating_lookups import result_against_bundled
 from ringrift_core.play.schemas import PlayerRating
+from ringrift_core.players.ladder import list_rated_experts
 
 # Champions per game whose ratings are listed, since a canonical file holds a former one until the new net arrives.
 RECENT_REIGNS = 8
@@ -18,17 +21,19 @@ def build_player_rating(learner: Learner, sha256: str) -> PlayerRating:
         return PlayerRating(
             elo=rating.elo, elo_bound=rating.bound, vs_bundled=result, weaker_than_bundled=result.is_weaker
         )
+    approved_by = _find_approval(learner, sha256)
     return PlayerRating(
-        old_scale_elo=_find_old_scale_elo(learner, sha256), weaker_than_bundled=_has_weak_predecessor(learner, sha256)
+        old_scale_elo=_find_old_scale_elo(learner, sha256),
+        weaker_than_bundled=approved_by != "owner" and _has_weak_predecessor(learner, sha256),
+        approved_by=approved_by,
     )
 
 
 def recent_champion_ratings(learners: Iterable[Learner]) -> dict[str, PlayerRating]:
-    """Return the ratings of the latest champions by digest, in the games that have a rating on the ladder."""
+    """Return the ratings of the latest champions by digest."""
     return {
         reign.sha256: build_player_rating(learner, reign.sha256)
         for learner in learners
-        if learner.ladder_ratings
         for reign in learner.reigns[-RECENT_REIGNS:]
     }
 
@@ -40,6 +45,7 @@ def champion_strength_conditions(game: str, rating: PlayerRating) -> Iterator[Co
             type=ConditionType.CHAMPION_UNMEASURED,
             severity=Severity.INFO,  # every champion begins like this
             message=f"The champion of {game} has no result against the bundled net, so it may be weaker.",
+            detail="" if rating.approved_by else "The web game uses the bundled net until then.",
             remedy="A cluster rates each champion shortly after its promotion.",
             game=game,
         )
@@ -70,6 +76,24 @@ def node_strength_conditions(learners: Iterable[Learner]) -> Iterator[Condition]
             continue
         for condition in champion_strength_conditions(learner.game, build_player_rating(learner, reign.sha256)):
             yield condition.model_copy(update={"severity": Severity.INFO, "since": reign.at})
+
+
+def _find_approval(learner: Learner, sha256: str) -> Literal["gate", "owner"] | None:
+    """Return what speaks for a champion that has no rating."""
+    promotions = {reign.sha256: reign for reign in learner.reigns if reign.kind != "rollback"}
+    reign = promotions.get(sha256)
+    if reign is not None and reign.kind == "manual" and reign.reason != SKIPPED_GAUNTLET:
+        return "owner"
+
+    # Follow the gauntlets back. Each promotion is taken only once, because a net can be champion twice.
+    while reign is not None and reign.kind == "gate":
+        reign = promotions.pop(reign.replaced or "", None)
+    start = None if reign is None else result_against_bundled(learner, reign.sha256)
+    # A descendant of an older bundled net may be weaker than the present one.
+    is_present_net = (
+        start is not None and start.is_bundled_net and start.opponent == list_rated_experts(learner.game)[-1]
+    )
+    return "gate" if is_present_net else None
 
 
 def _has_weak_predecessor(learner: Learner, sha256: str) -> bool:

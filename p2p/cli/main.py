@@ -14,6 +14,7 @@ from p2p.cli.commands.daemons import daemons
 from p2p.cli.commands.loop import loop
 from p2p.cli.commands.old_names import old_names
 from p2p.cli.commands.promote import promote
+from p2p.cli.commands.publish import publish
 from p2p.cli.commands.serve_moves import serve
 from p2p.cli.commands.sync import sync
 from p2p.cli.commands.tournament import tournament
@@ -72,6 +73,7 @@ app.add_typer(bench, name="bench")
 app.add_typer(experiment, name="experiment")
 app.command()(promote)
 app.command()(report)
+app.command()(publish)
 app.command()(serve)
 app.command()(daemons)
 app.command()(sync)

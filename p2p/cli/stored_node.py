@@ -5,7 +5,7 @@ from pathlib import Path
 
 import typer
 
-from managers.files.data_folders import count_local_nodes, is_backup
+from managers.files.data_folders import count_local_nodes, is_backup, is_data_dir
 from managers.machine.node_folder import NodeFolder
 from managers.rental.ledger_storage import read_ledger
 from managers.rental.spending_history import read_spending
@@ -18,6 +18,7 @@ from p2p.backup.verify import read_backup_state
 from p2p.cli.shared_options import now_s
 from p2p.membership.repair.quorum_recovery import lock_and_plan_recovery
 from p2p.membership.repair.stopped_node import read_node_facts
+from p2p.membership.repair.stored_state import read_stopped_node_state
 from p2p.node.data_folder import ConsensusMode, apply_stored_node_id, detect_consensus_mode, open_stopped_node_state
 from ringrift_core.config.loading import load_settings
 from ringrift_core.config.readers.env_file import NODE_CONF
@@ -61,6 +62,20 @@ def read_stored_state(settings: Settings) -> tuple[ClusterState, str | None]:
 
     state = asyncio.run(read())
     return state, next(iter(state.members), None)
+
+
+def peek_stored_state(folder: NodeFolder) -> ClusterState:
+    """Return the state of a backup or a node without locking its folder, so the node may be running.
+
+    Raises StorageError if there is no state.
+    """
+    if is_backup(folder.root):
+        return read_backup_state(folder.root)
+    if not is_data_dir(folder.root):
+        raise StorageError(
+            f"{folder.root} is not the data folder of a node; use the --data-dir with which it was started"
+        )
+    return read_stopped_node_state(folder)[0]
 
 
 def read_stored_node(settings: Settings) -> SummaryInputs:

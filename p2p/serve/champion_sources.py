@@ -33,6 +33,7 @@ from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.play.schemas import PlayerRating
 from ringrift_core.registry.model_files import SIZE_MAX, ModelFiles
+from ringrift_core.serving.published_champions import MANIFEST, name_net_file, read_manifest
 from ringrift_core.serving.ratings_file import read_ratings
 from ringrift_core.serving.schemas import ServedPlayer, ServedPlayersResponse
 
@@ -45,6 +46,7 @@ HINTS = {
     503: "; it has not received its champion's net yet",
 }
 CHECK_FOLDER = "Restore the folder, and check that this user can read it."
+FINISH_COPY = "Wait until the copy has finished, or copy the folder again."
 
 Stamp = tuple[int, int, int]  # inode, size and ctime, which change whenever the file does
 
@@ -145,7 +147,7 @@ class _HashedFile(NamedTuple):
 
 
 class FolderChampionSource:
-    """A folder with files such as `canonical_hex8_2p.pth`, or a data folder: of a node, of `up`, or a backup."""
+    """A published folder, one with files such as `canonical_hex8_2p.pth`, or that of a node, of `up` or a backup."""
 
     def __init__(self, folder: Path) -> None:
         self.name = str(folder)
@@ -158,21 +160,28 @@ class FolderChampionSource:
         """List the champions in the folder. Only the files that have changed are read."""
         try:
             return await asyncio.to_thread(self._scan)
+        except ChampionUpdateError:
+            raise
         except OSError as error:
             raise ChampionUpdateError(f"the folder cannot be read ({error.strerror})", CHECK_FOLDER) from error
         except StorageError as error:
             raise ChampionUpdateError(str(error), CHECK_FOLDER) from error
 
-    async def fetch(self, game: str, sha256: str) -> ChampionCheckpoint:  # noqa: ARG002 - a newer file is just as good
-        """Read the file of a game."""
+    async def fetch(self, game: str, sha256: str) -> ChampionCheckpoint:
+        """Read the file of a game, unless it has changed since it was listed: the rating would be that of another."""
         try:
-            return await asyncio.to_thread(read_champion_file, game, self._files[game].path)
+            file = await asyncio.to_thread(read_champion_file, game, self._files[game].path)
         except StorageError as error:
             raise ChampionUpdateError(str(error), "Replace the file with a net that this user can read.") from error
+        if file.sha256 != sha256:
+            raise ChampionUpdateError(f"the champion of {game} changed while it was being read", FINISH_COPY)
+        return file
 
     def _scan(self) -> ChampionListing:
         if not self._root.is_dir():
             raise StorageError("the folder does not exist")
+        if (self._root / MANIFEST).exists():
+            return self._scan_published()
         folder = NodeFolder(resolve_data_dir(self._root))  # each time, because `up` may start there later
         if is_backup(folder.root):
             return self._scan_backup(folder)
@@ -184,6 +193,16 @@ class FolderChampionSource:
         last_start = load_last_start_settings(settings_path) if os.access(settings_path, os.R_OK) else None
         cluster_id = None if last_start is None else last_start.cluster_id
         return ChampionListing(cluster_id, digests, self._read_ratings())
+
+    def _scan_published(self) -> ChampionListing:
+        """List the champions of a published folder, but only if all of them have arrived whole."""
+        champions = read_manifest(self._root).champions
+        paths = {game: self._root / name_net_file(game, entry.sha256) for game, entry in champions.items()}
+        digests = self._hash_files({game: path for game, path in paths.items() if path.exists()})
+        for game, entry in champions.items():
+            if digests.get(game) != entry.sha256:
+                raise ChampionUpdateError(f"{paths[game].name} is missing, incomplete or unreadable", FINISH_COPY)
+        return ChampionListing(None, digests, {entry.sha256: entry.rating for entry in champions.values()})
 
     def _scan_backup(self, folder: NodeFolder) -> ChampionListing:
         """List the champions that the state of a backup names; it has no canonical files."""

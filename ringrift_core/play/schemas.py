@@ -186,6 +186,9 @@ class PlayerRating(PlayApiModel):
     vs_bundled: BundledNetResult | None = None  # set for a present or former champion
     # Whether it is measurably weaker. An unrated champion inherits this from its latest rated predecessor.
     weaker_than_bundled: bool = False
+    # Why the web game may use a champion that has no `vs_bundled` yet: only gauntlets lead to it from the bundled net,
+    # or a person has promoted it without one.
+    approved_by: Literal["gate", "owner"] | None = None
 
 
 class OpponentRow(PlayerRating):

@@ -20,7 +20,8 @@ BYTES_MAX = 1 << 20
 class StoredRatings(BaseModel):
     """The content of the file."""
 
-    format: Literal["ringrift.champion-ratings/1"] = "ringrift.champion-ratings/1"
+    # Version 1 lacks `approved_by`.
+    format: Literal["ringrift.champion-ratings/1", "ringrift.champion-ratings/2"] = "ringrift.champion-ratings/2"
     ratings: dict[str, PlayerRating]  # by digest
 
 

@@ -17,7 +17,7 @@ from managers.runtime.condition import ConditionType
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Promote
-from managers.state.records.learners import Learner, NetRecord, NetStatus
+from managers.state.records.learners import SKIPPED_GAUNTLET, Learner, NetRecord, NetStatus
 from managers.state.records.tasks import GauntletTask
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import StorageError
@@ -168,7 +168,7 @@ class PromotionController:
             candidate=net.sha256,
             expected=learner.champion,
             how="manual",
-            reason="promotion.skip_gauntlet (RINGRIFT_SKIP_GAUNTLET) is set",
+            reason=SKIPPED_GAUNTLET,
         )
         return Decision((payload,))
 

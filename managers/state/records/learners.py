@@ -45,6 +45,8 @@ COUNTED_MAX = 10_000
 BLOCKS_MAX = 5_000  # canary blocks of a reign that are remembered
 ROLLBACKS_MAX = 1_000
 BLOCKED_MAX = 1_000
+# The reason of a promotion that is stored as "manual" although nobody has chosen its net.
+SKIPPED_GAUNTLET = "promotion.skip_gauntlet (RINGRIFT_SKIP_GAUNTLET) is set"
 DISASTER_ELO = -150.0  # relative to the champion; a candidate as weak as this is not used for selfplay
 
 

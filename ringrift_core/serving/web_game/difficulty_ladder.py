@@ -3,6 +3,7 @@
 from dataclasses import dataclass, replace
 
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.play.schemas import PlayerRating
 from ringrift_core.players.difficulty_levels import CHAMPION
 from ringrift_core.players.ladder import list_rated_experts
 from ringrift_core.players.names import EXPERT, EXPERT_V1
@@ -17,11 +18,12 @@ class TierNet:
 
     name: str  # CHAMPION, or the name of a bundled net
     champion_sha256: str | None = None
+    bundled_name: str | None = None  # set if the champion is an untouched bundled net
 
     def model_id(self, key: ConfigKey) -> str:
         """The name of the net in responses. `expert` is named after the version that brought the game's net."""
         if self.champion_sha256 is not None:
-            return f"{self.name}-{self.champion_sha256[:12]}"
+            return self.bundled_name or f"{self.name}-{self.champion_sha256[:12]}"
         return list_rated_experts(str(key))[-1] if self.name == EXPERT else self.name
 
 
@@ -60,9 +62,17 @@ class DifficultyTier:
         """Choose the net that this tier plays with, given the game's champion, if any."""
         if not self.is_top:
             return TierNet(EXPERT_V1)
-        if champion is None or champion.weaker_than_bundled:
+        if champion is None or not may_replace_bundled_net(champion):
             return TierNet(EXPERT)
-        return TierNet(CHAMPION, champion.sha256)
+        result = champion.vs_bundled
+        bundled_name = result.opponent if result is not None and result.is_bundled_net else None
+        return TierNet(CHAMPION, champion.sha256, bundled_name)
+
+
+def may_replace_bundled_net(rating: PlayerRating) -> bool:
+    """Whether the top difficulties use a champion: it is rated or approved, and not known to be weaker."""
+    is_known = rating.vs_bundled is not None or rating.approved_by is not None
+    return is_known and not rating.weaker_than_bundled
 
 
 _TOP = DifficultyTier(temperature=0.0, sims=0, think_time_ms=0, is_top=True, checked_replies=20_000)

@@ -37,6 +37,8 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def server(folder: Path) -> Iterator[ServeProcess]:
     """It has a token file, so the game is admitted only by its network."""
     shutil.copy(NET, folder / "canonical_hex8_2p.pth")
+    ratings = {hashlib.sha256(NET.read_bytes()).hexdigest(): PlayerRating(approved_by="owner")}
+    write_atomic(folder / RATINGS_FILE, encode_ratings(ratings))
     (folder / "tokens").touch(0o600)
     (folder / "tokens").write_text("bot a-token-of-a-test-0001\n")
     access = "--tokens", str(folder / "tokens"), "--allow-network", "127.0.0.1"

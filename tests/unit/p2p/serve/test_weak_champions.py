@@ -9,18 +9,21 @@ from types import SimpleNamespace
 import pytest
 from yarl import URL
 
+from managers.deciders.learning.starting_net import build_bundled_promotion
 from managers.machine.node_folder import NodeFolder
 from managers.promotion.installer import ModelInstaller
 from managers.runtime.live_settings import LiveSettings
+from managers.state.commands import Promote
+from managers.state.records.learners import SKIPPED_GAUNTLET
 from p2p.api.public.champion_provider import NodeChampionProvider
 from p2p.serve.champion_sources import FolderChampionSource, NodeChampionSource
 from ringrift_core.config.schema import Settings
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.players.names import EXPERT
-from ringrift_core.serving.ratings_file import RATINGS_FILE
+from ringrift_core.serving.ratings_file import RATINGS_FILE, read_ratings
 from ringrift_core.serving.web_game.difficulty_ladder import LADDER
 from tests.support.builders.champion_ratings import bundled_result, rate_champion
-from tests.support.builders.cluster_state import GAME, StateBuilder
+from tests.support.builders.cluster_state import GAME, StateBuilder, add_net_command
 from tests.unit.p2p.serve.test_champion_updater import Server
 
 WEAKER = "ChampionWeaker"
@@ -84,7 +87,7 @@ def test_the_bundled_net_plays_until_a_champion_is_rated_as_not_weaker(tmp_path,
         assert poll(cut_off) == (net, set(conditions))
         assert poll(Server(source, tmp_path / "fresh")) == (net, set(conditions))
 
-    expect("champion", UNMEASURED)
+    expect(EXPERT, UNMEASURED)
     cluster.rate(wins=8)
     expect(EXPERT, WEAKER)
     for successor in (b"second", b"third"):
@@ -93,9 +96,50 @@ def test_the_bundled_net_plays_until_a_champion_is_rated_as_not_weaker(tmp_path,
     cluster.rate(wins=46)  # within the error
     expect("champion")
     cluster.promote(b"fourth")
-    expect("champion", UNMEASURED)
+    expect(EXPERT, UNMEASURED)
     cluster.rate(wins=70)
     expect("champion")
+
+
+@pytest.mark.parametrize(
+    ("promotions", "net"),
+    [
+        (["expert-v3"], "expert-v3"),
+        (["expert-v3", "gate", "gate"], "champion"),
+        (["expert-v2", "gate"], EXPERT),
+        (["gate", "gate"], EXPERT),
+        (["owner"], "champion"),
+        (["gate", "weak rating", "owner"], "champion"),
+        (["expert-v3", "owner", "gate"], EXPERT),
+        (["expert-v3", "no gauntlet"], EXPERT),
+        (["expert-v3", "gate", "weak rating", "gate"], EXPERT),
+    ],
+)
+def test_an_unrated_champion_plays_only_if_the_gate_leads_to_it_or_the_owner_has_chosen_it(promotions, net):
+    builder = StateBuilder()
+    for number, how in enumerate(promotions):
+        sha256 = hashlib.sha256(b"%d" % number).hexdigest()
+        if how == "gate":
+            builder.add_champion(sha256)
+        elif how == "weak rating":
+            rate_champion(builder, vs_bundled=bundled_result(8))
+        else:
+            builder.do(add_net_command(sha256))
+            learner = builder.learner()
+            reason = SKIPPED_GAUNTLET if how == "no gauntlet" else "it looks good"
+            manual = Promote(game=GAME, candidate=sha256, expected=learner.champion, how="manual", reason=reason)
+            builder.do(build_bundled_promotion(learner, sha256, how) if how.startswith(EXPERT) else manual)
+    champion = NodeChampionProvider(SimpleNamespace(state=builder.state)).get_champion_info(GAME)
+    chosen = LADDER[10].choose_net(champion)
+    assert (chosen.bundled_name or chosen.name) == net
+
+
+def test_a_ratings_file_of_the_first_version_is_read(tmp_path):
+    rating = {"elo": 1500.0, "vs_bundled": bundled_result(60).model_dump(), "weaker_than_bundled": False}
+    (tmp_path / RATINGS_FILE).write_text(
+        json.dumps({"format": "ringrift.champion-ratings/1", "ratings": {"a": rating}})
+    )
+    assert read_ratings(tmp_path)["a"].vs_bundled == bundled_result(60)
 
 
 def test_a_node_that_lags_does_not_erase_a_rating(tmp_path, cluster):
@@ -117,7 +161,7 @@ def test_a_damaged_ratings_file_is_logged_once_and_rewritten(tmp_path, cluster, 
     server = Server(FolderChampionSource(cluster.root), tmp_path / "cache")
     cluster.rate(wins=8)
     (cluster.root / "models" / RATINGS_FILE).write_text("{")
-    assert poll(server) == poll(server) == ("champion", {UNMEASURED})
+    assert poll(server) == poll(server) == (EXPERT, {UNMEASURED})
     assert caplog.text.count("is damaged") == 1
     cluster.installer.install_champions(cluster.builder.state, 0.0)
     assert poll(server) == (EXPERT, {WEAKER})

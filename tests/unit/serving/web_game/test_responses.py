@@ -58,7 +58,7 @@ def test_the_ladder_is_filtered_by_board_players_and_difficulty(filters, count):
 
 @pytest.mark.parametrize(("is_weaker", "model"), [(False, "champion-aaaaaaaaaaaa"), (True, "expert-v")])
 def test_the_top_tier_uses_the_champion_unless_it_is_weaker_than_the_bundled_net(is_weaker, model):
-    champion = ServedPlayer(name="champion", sha256="a" * 64, weaker_than_bundled=is_weaker)
+    champion = ServedPlayer(name="champion", sha256="a" * 64, weaker_than_bundled=is_weaker, approved_by="gate")
     tiers = responses.build_ladder_health(web.LadderHealthQuery("hex8", 2), lambda _game: champion, "")["tiers"]
     assert tiers[0]["model_id"] is None
     assert tiers[-1]["model_id"].startswith(model)
