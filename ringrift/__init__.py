@@ -26,6 +26,7 @@ __all__ = [
     "Samples",
     "StorageError",
     "choose_action",
+    "create_player",
     "encode",
     "evaluate",
     "iter_samples",
@@ -42,7 +43,7 @@ _NAMES_BY_MODULE = {
     "managers.experiments.schemas": ["ExperimentReport", "ExperimentRequest"],
     "ringrift.cluster": ["Cluster"],
     "ringrift.dataset": ["iter_samples", "load_samples"],
-    "ringrift.nets": ["encode", "evaluate", "load_net", "new_net", "save_net"],
+    "ringrift.nets": ["create_player", "encode", "evaluate", "load_net", "new_net", "save_net"],
     "ringrift.players": ["choose_action", "load_player", "play_match"],
     "ringrift_core.errors": ["RingriftError", "RulesError", "StorageError"],
     "ringrift_core.evaluation.matches.runner": ["MatchResult"],
@@ -57,7 +58,7 @@ if TYPE_CHECKING:
     from managers.experiments.schemas import ExperimentReport, ExperimentRequest
     from ringrift.cluster import Cluster
     from ringrift.dataset import iter_samples, load_samples
-    from ringrift.nets import encode, evaluate, load_net, new_net, save_net
+    from ringrift.nets import create_player, encode, evaluate, load_net, new_net, save_net
     from ringrift.players import choose_action, load_player, play_match
     from ringrift_core.errors import RingriftError, RulesError, StorageError
     from ringrift_core.evaluation.matches.runner import MatchResult

@@ -1,5 +1,6 @@
 """Nets as PyTorch modules: their files, their inputs, and their evaluation of a position."""
 
+from copy import deepcopy
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
@@ -11,11 +12,14 @@ from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.game import Board, Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.state_vector import state_length
+from ringrift_core.nn.autotune.inference_settings import make_evaluator
 from ringrift_core.nn.formats.checkpoint import load_checkpoint, save_checkpoint
 from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.nn.net import Net, NetInputs
 from ringrift_core.nn.position_encoder import PositionEncoder
-from ringrift_core.players.names import EXPERTS, expert_net_path
+from ringrift_core.players.baselines import Player
+from ringrift_core.players.names import EXPERTS, NET_SIMS, SIMS_MAX, expert_net_path
+from ringrift_core.players.search_player import SearchPlayer
 from ringrift_core.search.evaluator import Positions
 from ringrift_core.selfplay.samples import Samples
 from ringrift_core.text_normalization import normalize_keyword
@@ -51,6 +55,14 @@ def save_net(net: Net, path: str | Path) -> str:
     """Write a checkpoint that all commands accept, and return its SHA-256."""
     metadata = CheckpointMetadata(version=0, trained_at=datetime.now(UTC).isoformat(timespec="seconds"))
     return save_checkpoint(Path(path).expanduser(), net, metadata)
+
+
+def create_player(net: Net, sims: int = NET_SIMS, *, seed: int = 0) -> Player:
+    """Create a player that searches with a copy of a net, so that further training does not change it."""
+    if not 0 < sims <= SIMS_MAX:
+        raise InvalidArgumentError(f"a search needs 1 to {SIMS_MAX} simulations, not {sims}")
+    evaluator = make_evaluator(deepcopy(net), next(net.parameters()).device)
+    return SearchPlayer(f"net:{sims}", evaluator, sims, np.random.default_rng(seed))
 
 
 def encode(net: Net, positions: Samples | GameBatch) -> NetInputs:

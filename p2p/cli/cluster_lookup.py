@@ -6,6 +6,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
+from managers.files.data_folders import is_data_dir
 from managers.machine.node_folder import NodeFolder
 from managers.promotion.net_resolver import UnknownNetError, bundled_net_name, resolve_net, split_player
 from managers.report.learning.listings import MODELS_MAX, list_model_rows
@@ -14,15 +15,16 @@ from managers.runtime.live_settings import resolve_settings
 from managers.state.cluster_state import ClusterState
 from p2p.api.schemas.responses import ModelsResponse
 from p2p.cli.shared_options import resolve_game
+from p2p.cli.stored_node import peek_stored_state
 from p2p.cli.target_node import NodeTarget, call_node, parse_response
 from p2p.client.nets import NetClient, build_models_path
-from p2p.membership.repair.stored_state import read_stopped_node_state
 from p2p.transport.client.errors import NodeNotRunningError
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import BUILT_IN_PLAYERS, NAMED_PLAYER, expert_net_path, normalize_player_name
 from ringrift_core.registry import ModelRegistry
+from ringrift_core.registry.model_files import ModelFiles
 
 
 class ClusterLookup:
@@ -51,6 +53,11 @@ class ClusterLookup:
         if self._status is not None:
             return parse_response(ModelsResponse, call_node(self.node, "/models")).models
         return list_model_rows(self._state, ModelRegistry(self._folder.models), tuple(self._state.learners))
+
+    @property
+    def is_stopped(self) -> bool:
+        """Whether the folder has the state of a node that is not running."""
+        return self._status is None and is_data_dir(self._folder.root)
 
     @property
     def games_with_champion(self) -> tuple[str, ...]:
@@ -98,6 +105,11 @@ class ClusterLookup:
             NetClient(self.node.client).fetch_to_node(net.sha256)
         return path
 
+    def read_stored_net(self, net: ModelRow) -> bytes:
+        """Return the content of a net in the node's folder. Raises StorageError if it is missing or damaged."""
+        self.fetch_file(net)
+        return ModelFiles(self._folder.models).read_blob(net.sha256)
+
     def localize_player(self, typed: str, game: str) -> str:
         """Replace the name of a cluster's net in a player's text with its file. Any other text stays unchanged."""
         name, _search = split_player((), typed)
@@ -124,4 +136,4 @@ class ClusterLookup:
 
     @cached_property
     def _state(self) -> ClusterState:
-        return read_stopped_node_state(self._folder)[0] if self._folder.log.exists() else ClusterState()
+        return peek_stored_state(self._folder) if is_data_dir(self._folder.root) else ClusterState()

@@ -141,6 +141,22 @@ def _is_folder_of_node(data_dir: Path, url: str) -> bool:
     return bool(config["settings"]["node"]["port"] == address.port)
 
 
+def call_or_read_node(node: NodeTarget, path: str) -> bytes:
+    """GET a path as `call_node` does, but build the response from the node's folder if the node is stopped."""
+    try:
+        return call_node(node, path)
+    except NodeNotRunningError:
+        from managers.files.data_folders import is_data_dir
+
+        if node.http is not None or not is_data_dir(node.data_dir):
+            raise
+    from p2p.cli.report.stopped_node import load_offline_node
+
+    content = load_offline_node(node.data_dir).handle_get(path)
+    typer.echo("note: no node is running, so this comes from its folder", err=True)
+    return content
+
+
 def parse_response[ResponseT: "BaseModel"](schema: type[ResponseT], content: bytes) -> ResponseT:
     """Parse a response as the client does. The client is imported late, so that `--help` needs no pydantic."""
     from p2p.transport.client import node_client

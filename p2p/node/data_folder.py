@@ -1,12 +1,14 @@
 """Locks a node's data folder, reads how the node last ran, and opens the state of a stopped node."""
 
 import asyncio
+import shlex
 import ssl
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from enum import StrEnum
 
+from managers.files.data_folders import count_local_nodes
 from managers.log.disk import DiskFolder, FolderInUseError
 from managers.log.durable_log import DurableLog
 from managers.log.local_consensus import LocalConsensus, LogWriteLimits
@@ -27,10 +29,6 @@ from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, make_writable_folder
 
 FOLDER_CHECK_S = 10.0
-NEEDS_RUNNING_NODE = (
-    "belongs to a node in a multi-node cluster; this action needs a running node: start it (ringrift run-node), then "
-    "try again"
-)
 
 
 class ConsensusMode(StrEnum):
@@ -66,10 +64,21 @@ async def open_stopped_node_state(settings: Settings) -> AsyncIterator[LocalCons
         async with StateManager(folder.node_state, SteadyClock()) as state_manager:
             facts = await state_manager.load_state()
         if await asyncio.to_thread(detect_consensus_mode, folder, facts) is not ConsensusMode.ALONE:
-            raise StorageError(f"{folder.root}: {NEEDS_RUNNING_NODE}")
+            raise StorageError(await asyncio.to_thread(explain_stopped_cluster, folder))
         log = DurableLog(DiskFolder(folder.log))
         async with LocalConsensus(StateMachine(), log, log_compaction_settings(settings)) as consensus:
             yield consensus
+
+
+def explain_stopped_cluster(folder: NodeFolder) -> str:
+    """Say why a stopped node of a larger cluster cannot change the state alone, and how to start it. Reads the disk."""
+    command = "ringrift run-node"
+    if nodes := count_local_nodes(folder.root):
+        command = f"ringrift up --data-dir {shlex.quote(str(folder.root.parent))} --nodes {nodes}"
+    return (
+        f"{folder.root}: belongs to a node in a multi-node cluster; this action needs a running node: start it "
+        f"({command}), then try again"
+    )
 
 
 @asynccontextmanager

@@ -134,7 +134,7 @@ async def open_data_folder(
         require_not_removed(facts, folder.root)
         consensus_mode = await asyncio.to_thread(data_folder.detect_consensus_mode, folder, facts)
         if consensus_mode is not data_folder.ConsensusMode.ALONE and duty != EVERYTHING:
-            raise StorageError(f"{folder.root}: {data_folder.NEEDS_RUNNING_NODE}")
+            raise StorageError(await asyncio.to_thread(data_folder.explain_stopped_cluster, folder))
 
         settings = data_folder.apply_stored_node_id(settings, facts.get(NAME_FACT))
         key = await asyncio.to_thread(load_or_create_key, folder.root)

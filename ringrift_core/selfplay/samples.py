@@ -1,6 +1,6 @@
 """Makes training samples from a shard: a net's inputs and targets at each choice that has a policy target."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 
 import numpy as np
 import numpy.typing as npt
@@ -40,6 +40,19 @@ class Samples:
 
     def __len__(self) -> int:
         return len(self.states)
+
+    def __getitem__(self, index: int | slice | npt.ArrayLike) -> "Samples":
+        """Select samples by a slice, an array of indices or a mask, as in NumPy. One index gives a batch of one."""
+        rows = np.atleast_1d(np.arange(len(self))[index])  # type: ignore[index]
+        # Legal ids and policy targets lie end to end, so move each sample's entries to its new offset.
+        starts = self.legal.offsets[rows]
+        counts = self.legal.offsets[rows + 1] - starts
+        offsets = np.concatenate([[0], np.cumsum(counts)])
+        entries = np.repeat(starts - offsets[:-1], counts) + np.arange(offsets[-1])
+
+        names = [field.name for field in fields(self) if field.name not in {"legal", "policy"}]
+        arrays = {name: getattr(self, name)[rows] for name in names}
+        return Samples(legal=RaggedIds(self.legal.ids[entries], offsets), policy=self.policy[entries], **arrays)
 
 
 def build_samples(replayer: ShardReplayer, first: int, last: int) -> Samples:
@@ -87,9 +100,9 @@ def _game_and_choice_indices(replayer: ShardReplayer, first: int, last: int) -> 
 
 
 def _encode_observations(replayer: ShardReplayer, states: Int16Array) -> tuple[Int8Array, Int16Array]:
-    fields = len(GameBatch.CELL_FIELDS)
+    field_count = len(GameBatch.CELL_FIELDS)
     cell_count = replayer.board.cell_count
-    cells = np.zeros((len(states), fields * cell_count), np.int8)
+    cells = np.zeros((len(states), field_count * cell_count), np.int8)
     global_fields = np.zeros((len(states), len(GameBatch.GLOBAL_FIELDS)), np.int16)
     observe_samples(
         jit.as_kernel_arg(replayer.board.flat),
@@ -97,7 +110,7 @@ def _encode_observations(replayer: ShardReplayer, states: Int16Array) -> tuple[I
         jit.as_kernel_arg(cells),
         jit.as_kernel_arg(global_fields),
     )
-    return cells.reshape(len(states), fields, cell_count), global_fields
+    return cells.reshape(len(states), field_count, cell_count), global_fields
 
 
 def _agents_by_relative_seat(states: Int16Array, seats: int) -> IntArray:

@@ -111,11 +111,18 @@ NOTES = {
     ),
     "ringrift curve": (
         "Shows the agents that have a version, with 64 simulations if there are such games, else with the number "
-        "that they played most games with. With `--json`: `game`, `games`, `axis` (evaluations or version), "
+        "that they played most games with. With `--json`: `game`, `games`, `axis` (core_hours, evaluations or "
+        "version), `on_ladder` (with `--data-dir`, once a champion is rated: only champions, with their ratings), "
         "`anchored`, `baselines` (`name`, `elo`), `thresholds` (by yardstick), `points` (`id`, `name`, `sha256`, "
         "`version`, `sims`, `evaluations` or null, `x`, `placed_by_version`, `elo`, `margin` (95 %), `games`, "
         "`link`, `against`: by yardstick `won`, `games`, `share`, `low`, `high`)."
     ),
+    "ringrift shards stats": (
+        "Each distinct game counts once, and a win belongs to the seat in which the player began. With `--json`, by "
+        "game: `games`, `plies` (`min`, `p10`, `median`, `p90`, `max`), `wins_by_seat`, `endings` (games by reason), "
+        "`distinct_openings` and `most_common_opening_games`. An opening is the first four choices."
+    ),
+    "ringrift publish": "The folder's files: [format](../formats/published-champions.md).",
     "ringrift net show": (
         "Invalid checkpoints, and reading one without RingRift: [format](../formats/checkpoint.md). JSON keys: "
         "`config_key`, `arch`, `weights`, `sha256`, `version`, `trained_at`, `elo`, `parent`, `data`, `train`, "

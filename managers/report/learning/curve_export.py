@@ -14,7 +14,7 @@ CSV_COLUMNS = (
     "batch",
 )  # fmt: skip
 # These columns come last, because programs may read the others by position.
-LADDER_COLUMNS = ("vs_bundled", "elo_scale", "elo_bound", "old_scale_elo")
+LAST_COLUMNS = ("vs_bundled", "elo_scale", "elo_bound", "old_scale_elo", "core_hours")
 Scalars = tuple[int, float, Mapping[str, object]]  # TensorBoard's step, unix seconds, values by tag
 
 
@@ -22,8 +22,8 @@ def encode_csv(curves: LearningCurves) -> bytes:
     """Encode the curves with one row per point. The last row of a run also has its validation losses and its Elo."""
     rows = [row for run in curves.runs for row in _list_csv_rows(run)]
     text = io.StringIO()
-    used_columns = (name for row in rows for name in row if name not in LADDER_COLUMNS)
-    columns = list(dict.fromkeys([*CSV_COLUMNS, *used_columns, *LADDER_COLUMNS]))
+    used_columns = (name for row in rows for name in row if name not in LAST_COLUMNS)
+    columns = list(dict.fromkeys([*CSV_COLUMNS, *used_columns, *LAST_COLUMNS]))
     writer = csv.DictWriter(text, columns)
     writer.writeheader()
     writer.writerows(rows)
@@ -48,6 +48,7 @@ def _list_csv_rows(run: TrainingRunRow) -> Iterator[dict[str, object]]:
         elo_scale=None if run.elo is None else run.elo_scale,
         elo_bound=run.elo_bound,
         old_scale_elo=run.old_scale_elo,
+        core_hours=run.core_hours,
     )
 
     run_columns = run.model_dump(include={"games", "job", "version", "sha256", "arch", "batch"})
@@ -66,7 +67,7 @@ def tensorboard_filename(game: str) -> str:
 
 
 def encode_tensorboard(curves: LearningCurves) -> bytes:
-    """Encode the curves as a TensorBoard event file. The step counts samples, except in `elo/by_cents`."""
+    """Encode the curves as a TensorBoard event file. The step counts samples, unless a tag names another unit."""
     from tensorboard.compat.proto.event_pb2 import Event  # noqa: PLC0415 - a late import saves memory
     from tensorboard.summary.writer.record_writer import RecordWriter  # noqa: PLC0415
 
@@ -95,6 +96,8 @@ def _tensorboard_scalars(run: TrainingRunRow) -> Iterator[Scalars]:
     yield run.samples, run.ended_at, {**_prefix_keys("validation/", run.validation), **results, **settings}
     if run.dollars is not None and run.elo is not None:
         yield round(100 * run.dollars), run.ended_at, {"elo/by_cents": run.elo}
+    if run.core_hours is not None and run.elo is not None:
+        yield round(60 * run.core_hours), run.ended_at, {"elo/by_core_minutes": run.elo}
 
 
 def _get_losses(point: LossPoint) -> dict[str, float]:

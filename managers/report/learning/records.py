@@ -47,6 +47,12 @@ class ModelRow(StateRecord):
     old_scale_elo: float | None = None  # set once the game is rated on the ladder
 
     @property
+    def bundled_name(self) -> str | None:
+        """The name of an untouched bundled net, such as expert-v3. Its version only counts its makers' runs."""
+        result = self.vs_bundled
+        return result.opponent if result is not None and result.is_bundled_net else None
+
+    @property
     def filename(self) -> str:
         """The file name for a download. It contains no text that a user has entered."""
         return f"{self.game}-v{self.version or 0}-{self.sha256[:12]}.pth"

@@ -12,6 +12,7 @@ from managers.report.diagnostics.unwatched_machines import NO_RENTER
 from managers.report.learning.next_test import measure_distance_to_test
 from managers.report.status_records import GameStatus, NodeStatus
 from managers.report.summary.commands import suggest_command, suggest_ending_rental
+from managers.report.summary.compute import summarize_compute
 from managers.report.summary.costs import split_cost, summarize_cost
 from managers.report.summary.inputs import SummaryInputs
 from managers.report.summary.progress import describe_step, summarize_progress
@@ -88,6 +89,7 @@ def build_summary(inputs: SummaryInputs, period: str = DEFAULT_PERIOD) -> Cluste
         cost=cost,
         recommendation=recommendation,
         games=tuple(games),
+        compute=summarize_compute(inputs),
         progress=summarize_progress(inputs, games),
     )
 

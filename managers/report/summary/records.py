@@ -114,6 +114,12 @@ class ProgressSummary(SummaryStatement):
     next_result: NextResult | None = None
 
 
+class ComputeSummary(SummaryStatement):
+    """The cores that jobs have held in all time."""
+
+    core_hours: dict[str, float]  # by kind of work: selfplay, training, tests or experiments
+
+
 class CostSummary(SummaryStatement):
     """What rented machines cost in a period."""
 
@@ -142,6 +148,7 @@ class ClusterSummary(StateRecord):
     recommendation: Recommendation
     games: tuple[GameSummary, ...]
     progress: ProgressSummary | None = None
+    compute: ComputeSummary | None = None
 
 
 def parse_period(period: str) -> float | None:

@@ -10,6 +10,7 @@ def list_statements(summary: ClusterSummary) -> dict[str, SummaryStatement]:
     statements = {
         "Strength": summary.strength,
         "Progress": summary.progress,
+        "Compute": summary.compute,
         "Cost": summary.cost if has_cost else None,
         "Next step": summary.recommendation,
     }

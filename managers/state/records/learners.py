@@ -198,6 +198,7 @@ class Learner(StateRecord):
     rated_search: SearchVersion = optional_field(1)  # search version of all `ratings`
     search_gain: Elo = optional_field(0.0)  # Elo that the champion gained when `rated_search` last changed
     tally: dict[Name, Count] = Field(default_factory=dict)  # counts over all time (reducers/counters.py)
+    core_seconds: dict[Name, Count] = optional_field({})  # by kind of work (reducers/compute_time.py)
     sync_override: NetSyncStrategyOverride | None = optional_field(None)  # only the latest is kept
     history: RunHistory = optional_field(())
     ladder_ratings: dict[str, LadderRating] = optional_field({})  # by digest, the latest last

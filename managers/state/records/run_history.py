@@ -10,7 +10,7 @@ from typing import Annotated
 from pydantic import Field
 
 from managers.state.field_bounds import COUNT_MAX
-from managers.state.records.base import Count, Digest, Elo, Name, StateRecord, Time
+from managers.state.records.base import Count, Digest, Elo, Name, StateRecord, Time, optional_field
 from managers.state.records.jobs import Job
 from managers.state.records.tasks import Loss, TrainingOutcome, TrainingTask
 
@@ -54,6 +54,7 @@ class RunSummary(StateRecord):
     validation: dict[str, float]  # by the names in LOSSES; empty without validation games
     elo: Elo | None = None  # the latest rating; the state has only those of the old scale here
     elo_margin: float | None = None  # half-width of the 95 % interval
+    core_hours: float | None = optional_field(None)  # what the game's selfplay, training and tests had used by its end
 
 
 class RunRecord(RunSummary):

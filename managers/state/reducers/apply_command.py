@@ -31,6 +31,7 @@ from managers.state.records.net_labels import label_net
 from managers.state.records.run_history import append_run
 from managers.state.records.settings import ClusterSettings, RevisionProvenance, add_revision
 from managers.state.reducers import experiment_commands, membership
+from managers.state.reducers.compute_time import add_compute_time
 from managers.state.reducers.counters import increment_lifetime_counts
 from managers.state.refusals import CommandRefusal, CommandRefused, RefusalCode
 from ringrift_core.game.config_key import ConfigKey
@@ -102,11 +103,12 @@ def apply(
     change = WorkingState(state, seq=state.seq + 1, now=max(state.now, command.at))
     try:
         _check_epoch(state, command.epoch)
-        reducer = reducer or REDUCERS[type(command.body)]
-        reducer(change, command.body)
+        (reducer or REDUCERS[type(command.body)])(change, command.body)
         if _touches_training_job(change):
             _cancel_orphaned_child_jobs(change)
         change.state = increment_lifetime_counts(change.state, tuple(change.transitions))
+        if reducer is None:  # a migration replays commands as their release did, which counted no compute time
+            change.state = add_compute_time(state, change.state, change.transitions, change.now)
         change.update(seq=change.seq, now=change.now)
         result = CommandResult(accepted=True, seq=change.seq, job=change.job, transitions=tuple(change.transitions))
     except CommandRefused as error:

@@ -257,4 +257,4 @@ def _level_display_name(level: DifficultyLevel) -> str:
 
 
 def _net_display_name(net: ModelRow) -> str:
-    return net.sha256[:8] if net.generation is None else f"v{net.generation}"
+    return net.bundled_name or (net.sha256[:8] if net.generation is None else f"v{net.generation}")

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -21,6 +22,7 @@ from ringrift_core.nn.architecture_presets import ARCHS
 
 if TYPE_CHECKING:
     from p2p.cli.cluster_lookup import ClusterLookup
+    from ringrift_core.evaluation.ratings.learning_curve import LearningCurve
 
 DataDirOption = Annotated[Path | None, typer.Option(help="Read from the data folder of a node, running or stopped.")]
 ParentOption = Annotated[Path | None, typer.Option(help="Net to train from: a file, expert or a net of --data-dir.")]
@@ -114,15 +116,42 @@ def curve(
     ] = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Show how nets got stronger: win rates and Elo over the positions evaluated in selfplay."""
+    """Show how nets got stronger: win rates and Elo over a node's compute time, or over the selfplay behind them."""
     from managers.files.data_folders import list_match_folders
     from ringrift_core.commands.learning_curve import show_learning_curve
 
     _require_paths_or_data_dir(results, data_dir)
-    if data_dir is not None:
-        game = game or _find_trained_game(data_dir, list_match_folders(data_dir))
-        results = list_match_folders(data_dir, game and resolve_game(game, None, None))
-    typer.echo(show_learning_curve(results or [], svg, game, as_json=as_json))
+    if data_dir is None:
+        typer.echo(show_learning_curve(results or [], svg, game, as_json=as_json))
+        return
+    game = game or _find_trained_game(data_dir, list_match_folders(data_dir))
+    results = list_match_folders(data_dir, game and resolve_game(game, None, None))
+    apply_ratings = partial(_apply_cluster_ratings, data_dir)
+    typer.echo(show_learning_curve(results, svg, game, as_json=as_json, apply_ratings=apply_ratings))
+
+
+def _apply_cluster_ratings(data_dir: Path, curve: "LearningCurve") -> "LearningCurve":
+    from managers.deciders.audit.valid_ratings import with_valid_ratings
+    from managers.machine.node_folder import NodeFolder
+    from p2p.cli.stored_node import peek_stored_state
+    from ringrift_core.evaluation.ratings.learning_curve import move_to_ladder
+
+    learner = with_valid_ratings(peek_stored_state(NodeFolder(data_dir.absolute()))).learner(str(curve.tally.key))
+    core_hours = {sha256: 0.0 for sha256, net in learner.nets.items() if net.job is None}  # not trained here
+    core_hours |= {run.sha256: run.core_hours for run in learner.history if run.core_hours is not None}
+    return move_to_ladder(curve, learner.ladder_ratings, core_hours)
+
+
+@shards.command("stats")
+def shards_stats(
+    folder: Annotated[Path | None, typer.Argument(metavar="FOLDER", help="A folder of shards.")] = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Describe the games of a folder or a node: their lengths, wins by seat, endings and variety of openings."""
+    from ringrift_core.commands.shard_statistics import describe_shards
+
+    typer.echo(describe_shards(_find_shard_folders([folder] if folder else None, data_dir), as_json=as_json))
 
 
 @shards.command("ls")

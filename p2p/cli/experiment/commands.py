@@ -111,7 +111,7 @@ def list_all(url: UrlOption = None, data_dir: DataDirOption = None, as_json: Jso
     """List the experiments, newest first."""
     from p2p.cli.experiment.node_connection import connect_or_start_node
 
-    with connect_or_start_node(url, data_dir, as_json=as_json) as session:
+    with connect_or_start_node(url, data_dir, as_json=as_json, only_reads=True) as session:
         session.print_experiments()
 
 
@@ -126,7 +126,7 @@ def show(
     """Show the plan, the progress or verdict, and the cost of an experiment."""
     from p2p.cli.experiment.node_connection import connect_or_start_node
 
-    with connect_or_start_node(url, data_dir, as_json=as_json, computes=wait) as session:
+    with connect_or_start_node(url, data_dir, as_json=as_json, computes=wait, only_reads=not wait) as session:
         session.print_report(session.client.get(number), wait=wait)
 
 

@@ -7,7 +7,7 @@ Like every node, it keeps up its files and its backup.
 import asyncio
 import os
 import signal
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor
 from concurrent.futures import wait as wait_for_futures
 from contextlib import contextmanager, nullcontext
@@ -22,7 +22,7 @@ from managers.promotion.net_resolver import split_player
 from managers.state.records.experiments import ExperimentStatus
 from p2p.api.schemas.cluster_settings import ConfigChangeResult
 from p2p.cli.cluster_lookup import ClusterLookup
-from p2p.cli.target_node import NodeTarget, call_node, resolve_node_target
+from p2p.cli.target_node import NodeTarget, call_node, call_or_read_node, resolve_node_target
 from p2p.cli.views.responsive_table import TerminalTable
 from p2p.cli.views.settings import format_settings_change
 from p2p.client.experiments import ExperimentClient
@@ -43,7 +43,10 @@ class ExperimentCliSession:
         self._node = node
         self._as_json = as_json
         self._is_temporary = is_temporary
-        self.client = ExperimentClient(lambda method, path, body: call_node(node, path, method, body))
+        self.client = ExperimentClient(self._request)
+
+    def _request(self, method: str, path: str, body: Mapping[str, object] | None) -> bytes:
+        return call_or_read_node(self._node, path) if method == "GET" else call_node(self._node, path, method, body)
 
     def start_experiment(self, request: ExperimentRequest, *, wait: bool) -> None:
         """Upload any nets that are local files, start the experiment and print its plan."""
@@ -92,7 +95,7 @@ class ExperimentCliSession:
     def print_experiments(self) -> None:
         """Print all experiments."""
         if self._as_json:
-            typer.echo(call_node(self._node, "/experiments"))
+            typer.echo(call_or_read_node(self._node, "/experiments"))
             return
         table = TerminalTable("id", "game", "name", "status", "result")
         for report in self.client.list():
@@ -139,11 +142,18 @@ def _format_result(report: ExperimentReport, *, is_new: bool) -> Iterator[str]:
 
 @contextmanager
 def connect_or_start_node(
-    url: str | None, data_dir: Path | None, *, as_json: bool, computes: bool = False, may_create: bool = False
+    url: str | None,
+    data_dir: Path | None,
+    *,
+    as_json: bool,
+    computes: bool = False,
+    may_create: bool = False,
+    only_reads: bool = False,
 ) -> Iterator[ExperimentCliSession]:
     """Open a session with the node that the options name, starting a temporary node in a stopped folder.
 
     A temporary node runs trials only if `computes` is set. It creates a new data folder only if `may_create` is set.
+    A session that `only_reads` needs no node.
     """
     has_url = url is not None or any(copy_environment().get(name) for name in URL_VARIABLES)
     if data_dir is None and not has_url and NodeFolder(Path()).log.exists():
@@ -151,7 +161,7 @@ def connect_or_start_node(
     node = resolve_node_target(url, data_dir)
 
     may_start_node = node.http is None and (may_create or NodeFolder(node.data_dir).log.exists())
-    is_temporary = may_start_node and not is_node_running(node.data_dir)
+    is_temporary = may_start_node and not only_reads and not is_node_running(node.data_dir)
     with _run_temporary_node(node.data_dir, computes=computes) if is_temporary else nullcontext():
         yield ExperimentCliSession(node, as_json=as_json, is_temporary=is_temporary)
 

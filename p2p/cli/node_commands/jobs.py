@@ -15,6 +15,7 @@ from p2p.cli.target_node import (
     RawJsonOption,
     UrlOption,
     call_node,
+    call_or_read_node,
     parse_json_object,
     parse_response,
     resolve_node_target,
@@ -46,7 +47,8 @@ def _list_or_show_jobs(
     if context.invoked_subcommand is not None:
         return
     path = "/jobs" if job_id is None else f"/jobs/{validate_job_id(job_id)}"
-    content = call_node(resolve_node_target(url, data_dir), path)
+    node = resolve_node_target(url, data_dir)
+    content = call_or_read_node(node, path) if job_id is None else call_node(node, path)
     if as_json:
         typer.echo(content)
     elif job_id is not None:

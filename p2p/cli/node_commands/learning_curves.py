@@ -10,7 +10,7 @@ from p2p.cli.target_node import (
     FolderOption,
     RawJsonOption,
     UrlOption,
-    call_node,
+    call_or_read_node,
     parse_response,
     resolve_node_target,
 )
@@ -34,7 +34,7 @@ def curves(
     data_dir: FolderOption = None,
     as_json: RawJsonOption = False,
 ) -> None:
-    """Show or export the losses, Elo, cost and hyperparameters of all training runs."""
+    """Show or export the losses, Elo, cost and hyperparameters of all training runs; `curve` draws the Elo."""
     from managers.report.learning.curve_export import encode_csv
     from managers.report.learning.live_curves import LiveCurves
     from managers.report.learning.training_curves import LearningCurves
@@ -43,9 +43,9 @@ def curves(
     if as_json and csv == Path("-"):
         raise typer.BadParameter("--json and --csv - both use standard output; choose one")
     node = resolve_node_target(url, data_dir)
-    game = game or parse_response(LiveCurves, call_node(node, "/curves")).game
+    game = game or parse_response(LiveCurves, call_or_read_node(node, "/curves")).game
     game = str(ConfigKey.parse_typed(game))
-    content = call_node(node, f"/curves/{game}")
+    content = call_or_read_node(node, f"/curves/{game}")
     history = parse_response(LearningCurves, content)
 
     if not history.runs:
@@ -103,9 +103,10 @@ def _print_runs_table(history: "LearningCurves") -> None:
     from ringrift_core.evaluation.ratings.estimates import format_elo
 
     losses = ("policy (validation)", "value (validation)")
-    table = TerminalTable("run", "net", "size", "samples", "dollars", *losses, "vs bundled", "Elo")
+    table = TerminalTable("run", "net", "size", "samples", "core-hours", "dollars", *losses, "vs bundled", "Elo")
     for run in history.runs:
-        values_and_digits = ((run.dollars, 2), (run.validation.get("policy"), 3), (run.validation.get("value"), 3))
+        values_and_digits = [(run.core_hours, 2), (run.dollars, 2)]
+        values_and_digits += [(run.validation.get(loss), 3) for loss in ("policy", "value")]
         cells = (None if value is None else f"{value:.{digits}f}" for value, digits in values_and_digits)
         result = format_bundled_result(run.vs_bundled)
         elo = None if run.elo is None else format_elo(run.elo, None, run.elo_bound, run.elo_scale)

@@ -8,12 +8,13 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2p.cli.console import make_console
-from p2p.cli.shared_options import GameOption
+from p2p.cli.shared_options import GameOption, resolve_game
 from p2p.cli.target_node import (
     FolderOption,
     RawJsonOption,
     UrlOption,
     call_node,
+    call_or_read_node,
     parse_response,
     resolve_node_target,
 )
@@ -72,7 +73,7 @@ def list_models(
             typer.echo(f"{parse_response(QueuedJobResponse, content).job} will train the net of {key} as a {grow} net")
         return
 
-    content = call_node(node, build_models_path(game, search))
+    content = call_or_read_node(node, build_models_path(game, search))
     if as_json:
         typer.echo(content)
         return
@@ -113,6 +114,10 @@ def download(
         if bundled_file := cluster.find_bundled_file(net, game):
             path = _prepare_download_path(out, f"expert-{bundled_file.name}", file_sha256(bundled_file))
             write_atomic(path, bundled_file.read_bytes())
+        elif cluster.is_stopped:
+            model = cluster.find_net(net, game and resolve_game(game, None, None))
+            path = _prepare_download_path(out, model.filename, model.sha256)
+            write_atomic(path, cluster.read_stored_net(model))
         else:
             model = client.find(net, game, cluster.games)
             path = _prepare_download_path(out, model.filename, model.sha256)

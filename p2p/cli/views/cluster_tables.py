@@ -182,7 +182,8 @@ def models_table(models: Iterable[ModelRow]) -> TerminalTable:
         digest = model.sha256[:DIGEST_CHARS]
         size = f"{model.size_bytes / MIB:.1f}"
         date = to_local_datetime(model.at).strftime("%Y-%m-%d %H:%M")
-        table.add_row(model.game, model.version, digest, model.role, model.status, result, elo, date, size, model.name)
+        version = model.bundled_name or model.version
+        table.add_row(model.game, version, digest, model.role, model.status, result, elo, date, size, model.name)
     return table
 
 

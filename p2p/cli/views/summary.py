@@ -35,6 +35,8 @@ def render_statements(summary: ClusterSummary, *, is_brief: bool = False, has_co
     """Render the statements. Brief ones have only the details that are a forecast or a remedy."""
     parts = [_render_titled("Period", Text(summary.period_text))] if summary.since and not is_brief else []
     for title, statement in list_statements(summary).items():
+        if is_brief and statement is summary.compute:
+            continue
         is_problem = statement is summary.recommendation and summary.recommendation.action == "fix"
         has_detail = not is_brief or is_problem or statement is summary.progress
         detail = add_program_paths(statement.detail) if has_detail else ""

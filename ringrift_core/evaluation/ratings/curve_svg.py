@@ -160,6 +160,8 @@ def _subheading(curve: LearningCurve) -> str:
     unanchored = "heuristic-v1 did not play; the average rating is set to 1200 Elo"
     anchor = "heuristic-v1 has 1200 Elo" if curve.anchored else unanchored
     games = f"{curve.tally.games:,} games of {len(curve.tally.agents)} agents, rated together"
+    if curve.is_on_ladder:
+        games = "champions, rated on the game's ladder"
     return f"{games}; {anchor}; bars: 95 % confidence"
 
 
@@ -294,8 +296,8 @@ def _labels_that_fit(middles: Sequence[float], widths: Sequence[float]) -> list[
 
 def _draw_x_axis(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
     """Ticks and name of the x axis, which both panels share."""
-    ticks = [tick for tick in x_scale.ticks() if curve.axis is CurveXAxis.EVALUATIONS or tick == int(tick)]
-    labels = [format_compact(tick) if curve.axis is CurveXAxis.EVALUATIONS else f"{tick:.0f}" for tick in ticks]
+    ticks = [tick for tick in x_scale.ticks() if curve.axis is not CurveXAxis.VERSION or tick == int(tick)]
+    labels = [f"{tick:.0f}" if curve.axis is CurveXAxis.VERSION else format_compact(tick) for tick in ticks]
     x_positions = [x_scale.to_px(tick) for tick in ticks]
 
     parts = []

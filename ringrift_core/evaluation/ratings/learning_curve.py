@@ -2,11 +2,11 @@
 
 Each point is a net that played in stored matches. It has the net's wins against two players that never change (random
 and heuristic-v1) and its Elo from the fit of all games. Its x value is the number of positions that nets had evaluated
-in selfplay when the net was made.
+in selfplay when the net was made. A cluster's curve has its champions' ratings on the ladder over compute time instead.
 """
 
-from collections.abc import Iterable
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
 from enum import Enum
 
 import numpy as np
@@ -16,8 +16,10 @@ from ringrift_core.evaluation.confidence_intervals import block_win_rate_interva
 from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.evaluation.gate.thresholds import matchup_rules
 from ringrift_core.evaluation.matches.match_file import MatchAgent
+from ringrift_core.evaluation.ratings.estimates import NetStrength
 from ringrift_core.evaluation.ratings.joint_fit import ANCHOR, AnchorConnectivity, FittedRatings, fit_ratings
 from ringrift_core.evaluation.ratings.outcomes import GameTally
+from ringrift_core.players.ladder import RATED_PLAYERS
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT_V2, NET_SIMS
 
 RANDOM = MatchAgent(name="random", sha256=BUILT_IN_PLAYERS["random"].sha256, sims=None).id
@@ -27,6 +29,7 @@ class CurveXAxis(Enum):
     """The meaning of the x values."""
 
     EVALUATIONS = "positions evaluated by nets in selfplay up to that point"
+    CORE_HOURS = "core-hours of selfplay, training and tests up to that point"
     VERSION = "version of the net"
 
 
@@ -95,6 +98,7 @@ class LearningCurve:
     points: tuple[LearningCurvePoint, ...]  # by x, then version
     anchored: bool
     baselines: tuple[tuple[str, float], ...]  # name and Elo of the reference players that played
+    is_on_ladder: bool = False  # False: the Elo comes from the fit of all games
 
     @property
     def thresholds(self) -> tuple[float, ...]:
@@ -126,6 +130,32 @@ def build_learning_curve(tally: GameTally) -> LearningCurve:
     ]
     points.sort(key=lambda point: (point.x, point.agent.version or 0, point.agent.id))
     return LearningCurve(tally, axis, tuple(points), ratings.is_anchored, _reference_elos(ratings))
+
+
+def move_to_ladder(
+    curve: LearningCurve, ratings: Mapping[str, NetStrength], core_hours: Mapping[str, float]
+) -> LearningCurve:
+    """Keep the nets that a cluster has rated, with these ratings, so that each net has one Elo in all views.
+
+    Both mappings are by digest. The x axis becomes compute time if that is known for all of these nets. A curve without
+    any rated net is returned unchanged.
+    """
+    points_by_net = {point.agent.sha256: point for point in curve.points if point.agent.sha256 in ratings}
+    if not points_by_net:
+        return curve
+    has_compute_time = points_by_net.keys() <= core_hours.keys()
+    points = []
+    for sha256, point in points_by_net.items():
+        rating = ratings[sha256]
+        link = AnchorConnectivity.MEASURED if rating.bound is None else AnchorConnectivity.ONE_SIDED
+        rated_point = replace(point, elo=rating.elo, margin=rating.margin, games=rating.games, link=link)
+        points.append(replace(rated_point, x=core_hours[sha256], placed=True) if has_compute_time else rated_point)
+    points.sort(key=lambda point: point.x)
+
+    rungs = RATED_PLAYERS[str(curve.tally.key)]
+    baselines = ("random", float(rungs["random"].elo)), ("heuristic-v1", float(rungs["heuristic"].elo))
+    axis = CurveXAxis.CORE_HOURS if has_compute_time else curve.axis
+    return LearningCurve(curve.tally, axis, tuple(points), anchored=True, baselines=baselines, is_on_ladder=True)
 
 
 def _pick_one_agent_per_net(tally: GameTally) -> list[MatchAgent]:
@@ -182,6 +212,7 @@ def curve_to_json(curve: LearningCurve) -> dict[str, object]:
         "games": curve.tally.games,
         "axis": curve.axis.name.lower(),
         "anchored": curve.anchored,
+        "on_ladder": curve.is_on_ladder,
         "baselines": [{"name": name, "elo": round(elo, 2)} for name, elo in curve.baselines],
         "thresholds": {
             reference.name: round(share, 4) for reference, share in zip(REFERENCES, curve.thresholds, strict=True)
@@ -223,6 +254,7 @@ def _point_to_json(point: LearningCurvePoint) -> dict[str, object]:
 def format_curve_table(curve: LearningCurve) -> str:
     """The points as text."""
     lines = [f"{curve.tally.key}, nets: {len({point.agent.sha256 for point in curve.points})}, by {curve.axis.value}"]
+    digits = 2 if curve.axis is CurveXAxis.CORE_HOURS else 0
     for point in curve.points:
         win_rates = "  ".join(
             f"{reference.name} {share.value:.1%} of {share.games}"
@@ -230,7 +262,7 @@ def format_curve_table(curve: LearningCurve) -> str:
             if share is not None
         )
         lines.append(
-            f"{point.x:>16,.0f}  v{point.agent.version}  {point.elo:.0f} ± {point.margin:.0f} Elo "
+            f"{point.x:>16,.{digits}f}  v{point.agent.version}  {point.elo:.0f} ± {point.margin:.0f} Elo "
             f"({point.games} games)  {win_rates}{curve.tally.search_version_suffix(point.agent)}"
         )
     return "\n".join(lines)

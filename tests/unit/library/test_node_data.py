@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from collections import Counter
 
 import numpy as np
 import pytest
@@ -9,6 +10,7 @@ import pytest
 import ringrift
 from managers.machine.node_folder import NodeFolder
 from ringrift_core.commands.shard_links import SNAPSHOT, hardlink_shards
+from ringrift_core.commands.shard_statistics import describe_shards
 from ringrift_core.selfplay.shard_io import read_shard
 from ringrift_core.training.run_files.run_folder import WINDOW_FILE
 from tests.support.builders.training_shards import build_window, count_samples, games, shard
@@ -38,6 +40,41 @@ def test_each_game_is_loaded_once_newest_first(node, shards):
     assert set(samples.row_of[:, 0]) == set(range(24))
     batches = ringrift.iter_samples(node.root, max_games=17, batch_games=8)
     assert [len(set(batch.row_of[:, 0])) for batch in batches] == [8, 6, 3]
+
+
+@pytest.mark.parametrize("index", [-1, slice(3, 9, 2), [7, 0, 7], slice(0)])
+def test_samples_can_be_sliced_and_shuffled(node, index):
+    samples = ringrift.load_samples(node.root, max_games=1)
+    rows = np.atleast_1d(np.arange(len(samples))[index])
+    part = samples[index]
+    assert part.legal.is_valid()
+    assert np.array_equal(part.cells, samples.cells[rows])
+    policies = np.split(samples.policy, samples.legal.offsets[1:-1])
+    assert part.policy.tolist() == [share for row in rows for share in policies[row]]
+    assert [part.legal[i].tolist() for i in range(len(part))] == [samples.legal[row].tolist() for row in rows]
+
+
+def test_a_net_plays_without_a_file_and_stays_trainable():
+    net = ringrift.load_net("expert", GAME).train()
+    match = ringrift.play_match([ringrift.create_player(net, sims=2), "random"], GAME, games=2)
+    assert match.wins == (2, 0)
+    assert net.training
+    assert all(parameter.requires_grad for parameter in net.parameters())
+
+
+def test_the_statistics_count_each_game_once_and_skip_a_damaged_shard(node, capsys):
+    shard(node.shards(GAME), games(GAME)[5:15], key=GAME, hour=-1)
+    shard(node.shards(GAME), games(GAME)[:2], key=GAME).write_bytes(b"")
+    folders = [node.shards(GAME), node.fetched_shards(GAME)]
+    report = json.loads(describe_shards(folders, as_json=True))[GAME]
+    endings = [game.ending for game in games(GAME)]
+    assert report["games"] == len(endings)
+    assert report["wins_by_seat"] == [sum(ending.winner == seat for ending in endings) for seat in (1, 2)]
+    assert report["endings"] == Counter(ending.reason for ending in endings)
+    assert report["plies"]["max"] == max(ending.plies for ending in endings)
+    assert report["distinct_openings"] == len({tuple(game.choices[:4]) for game in games(GAME)})
+    assert "truncated" in capsys.readouterr().err
+    assert "wins      seat 1 " in describe_shards(folders, as_json=False)
 
 
 def test_games_that_are_merged_during_loading_are_not_lost(node, shards):

@@ -48,21 +48,20 @@ def test_the_candidates_are_few_and_share_one_allowance():
     assert select(*[0.5] * 6) == [0, 1, 2, 3]
 
 
-@pytest.mark.parametrize(("game", "turns"), [("hex8_2p", 20), ("square8_4p", 16)])
-def test_after_the_opening_a_player_with_variety_takes_the_best_decision(game, turns):
-    key = ConfigKey.parse(game)
-    batch = GameBatch.start(game, 3)
-    differing_turns = []
-    while len(rows := np.flatnonzero(~batch.over & (batch.states[:, at.TURN] <= turns + 4))):
-        # A search breaks ties by its seed, so both players start from the same generator.
-        varied, plain = (build_player("heuristic:8", key, np.random.default_rng(batch.plies)) for _ in range(2))
-        varied.enable_variety()
-        decisions = varied.choose(batch, rows)
-        differing_turns += batch.states[rows[decisions != plain.choose(batch, rows)], at.TURN].tolist()
-        batch.apply(decisions, rows)
-        batch.advance()
-    assert batch.states[:, at.TURN].max() > turns + 4
-    assert 1 < max(differing_turns) <= turns
+@pytest.mark.parametrize(
+    ("key", "turn", "varies"), [("hex8_4p", 2, True), ("hex8_4p", 18, False), ("hex8_2p", 22, False)]
+)
+def test_after_the_opening_a_player_with_variety_takes_the_best_decision(key, turn, varies):
+    game = Game.start(key, swap=False)
+    for ply in ("P 0,0 1", "M 0,0>0,2", "NL", "NT"):
+        game.play(ply)
+    states = np.stack([game.row] * 8)
+    states[:, at.TURN] = turn
+    batch = GameBatch(game.board, game.variant, states)
+    varied, plain = (build_player("expert:32", game.config_key, np.random.default_rng(1)) for _ in range(2))
+    varied.enable_variety()
+    rows = np.arange(len(states))
+    assert (varied.choose(batch, rows) != plain.choose(batch, rows)).any() == varies
 
 
 def test_the_first_placement_differs_by_more_than_a_symmetry():

@@ -19,7 +19,9 @@ def history(node):
     cluster = single_node()
     cluster.train_net(A)
     curves = build_learning_curves(cluster.state, GAME, SpendingHistory())
-    run = curves.runs[0].model_copy(update={"dollars": 1.5, "validation": {"policy": 2.25}, "elo": 1400})
+    run = curves.runs[0].model_copy(
+        update={"core_hours": 0.5, "dollars": 1.5, "validation": {"policy": 2.25}, "elo": 1400}
+    )
     curves = curves.model_copy(update={"runs": (run,)})
     node.responses["GET /curves"] = {
         "game": GAME,
@@ -33,7 +35,7 @@ def history(node):
 
 
 def test_the_runs_of_the_first_game_are_listed(cli):
-    assert "25,600 1.50 2.250 - - 1400" in squeeze(cli("curves").stdout)[1]
+    assert "25,600 0.50 1.50 2.250 - - 1400" in squeeze(cli("curves").stdout)[1]
     assert len(json.loads(cli("curves --json").stdout)["runs"]) == 1
 
 

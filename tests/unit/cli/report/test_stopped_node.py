@@ -2,6 +2,7 @@
 
 import json
 from contextlib import nullcontext
+from pathlib import Path
 
 import pytest
 
@@ -55,3 +56,20 @@ def test_a_backup_has_a_summary_but_no_node_starts_in_it(cli, tmp_path):
     assert (summary["games"][0]["new_champions"], summary["cost"]["dollars"] > 0) == (1, True)
     assert "is a backup" in cli("loop --data-dir drive", 2).stderr
     assert "is itself a backup" in cli("backup copy --data-dir drive", 2).stderr
+
+
+def test_commands_that_only_read_work_without_a_node(cli, compiled, tmp_path):
+    cluster = StoredCluster(tmp_path / "cluster")
+    cluster.drive.mkdir()
+    cluster.force_promote(champion := cluster.upload())
+    cluster.train_net(A, took_s=1800)
+    cluster.back_up()
+
+    def run(command: str) -> str:
+        return cli(f"{command} --data-dir {cluster.drive}").stdout
+
+    assert [net["sha256"] for net in json.loads(run("models --search champion --json"))["models"]] == [champion]
+    assert Path(run("models download champion -o nets").strip()).read_bytes() == b"net 0"
+    assert json.loads(run("curves --json"))["runs"][0]["core_hours"] == 0.5
+    assert "training" in run("jobs")
+    assert "No experiments yet" in run("experiment list")

@@ -11,6 +11,7 @@ from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.confidence_intervals import block_win_rate_interval
 from ringrift_core.evaluation.matches.match_file import MatchAgent, StoredMatch
 from ringrift_core.evaluation.ratings.curve_svg import ELO_PX, LEFT_PX, RIGHT_PX, SHARES_PX, render_curve_svg
+from ringrift_core.evaluation.ratings.estimates import NetStrength
 from ringrift_core.evaluation.ratings.joint_fit import AnchorConnectivity
 from ringrift_core.evaluation.ratings.learning_curve import (
     RANDOM,
@@ -20,10 +21,12 @@ from ringrift_core.evaluation.ratings.learning_curve import (
     build_learning_curve,
     curve_to_json,
     format_curve_table,
+    move_to_ladder,
 )
 from ringrift_core.evaluation.ratings.outcomes import tally_one_config
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import load_agent
+from tests.support.builders.champion_ratings import RESULT
 from tests.unit.evaluation.simulated_matches import HEURISTIC, net, stored
 
 SVG = "{http://www.w3.org/2000/svg}"
@@ -45,6 +48,21 @@ def three_nets() -> list[StoredMatch]:
     for agent, random, heuristic in zip(nets, (50, 80, 96), (4, 30, 70), strict=True):
         matches += [meeting(agent, RANDOM_PLAYER, random, 100), meeting(agent, HEURISTIC, heuristic, 100)]
     return matches
+
+
+def test_a_cluster_shows_its_rated_champions_over_compute_time():
+    fitted = curve(three_nets())
+    first, _, last = (point.agent.sha256 for point in fitted.points)
+    ratings = {
+        net: NetStrength(elo=elo, margin=30, games=200, vs_bundled=RESULT) for net, elo in ((first, 1400), (last, 1550))
+    }
+    rated = move_to_ladder(fitted, ratings, {first: 0.25, last: 1.5})
+    assert [(point.x, point.elo, point.margin) for point in rated.points] == [(0.25, 1400, 30), (1.5, 1550, 30)]
+    assert "core-hours" in render_curve_svg(rated)
+    assert "0.25  v1  1400 ± 30 Elo" in format_curve_table(rated)
+
+    assert move_to_ladder(fitted, ratings, {last: 1.5}).axis is CurveXAxis.EVALUATIONS
+    assert move_to_ladder(fitted, {}, {}) == fitted
 
 
 def numbers(text: str | None) -> list[float]:

@@ -86,7 +86,9 @@ def record_queries(steps, queries, has_slots=True):
 
 def test_a_playable_turn_costs_no_further_search(player):
     queries = []
-    run_concurrently([record_queries(choose_online(player, build_position("P 3,4 3; M 3,4>6,4; NL; NT")), queries)])
+    position = build_position("P 3,4 3; M 3,4>6,4; NL; NT")
+    position.state[at.TURN] = 100  # past the opening, in which variety may draw a turn that was hardly searched
+    run_concurrently([record_queries(choose_online(player, position), queries)])
     assert [query.sims for query in queries] == [0, player.tier.sims]
 
 
