@@ -164,6 +164,7 @@ class Pipeline:
             for hook in self.start_hooks:
                 await hook()
 
+        self._stack.push_async_callback(self._install_champions)  # a run may end right after a promotion or a rating
         await self._stack.enter_async_context(self._work)
         self._stack.push_async_callback(self._stop_and_requeue_jobs)  # runs after the supervisor has stopped
         await self._stack.enter_async_context(self.supervisor)
@@ -519,7 +520,7 @@ class Pipeline:
         state = with_valid_ratings(self.node.state)
         now = self.node.clock()
         champions = [
-            (learner.game, learner.current_reign, learner.blocked, learner.rollbacks)
+            (learner.game, learner.current_reign, learner.blocked, learner.rollbacks, learner.ladder_ratings)
             for learner in state.learners.values()
         ]
         if champions == self._installed_champions and not self._is_due("champions", IDLE_S - PASS_S / 2):

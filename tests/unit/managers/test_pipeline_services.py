@@ -17,6 +17,7 @@ from managers.state import commands
 from managers.state.ports import ExitCause
 from managers.state.records.members import NodeTrustOrigin
 from ringrift_core.errors import RingriftError, StorageError
+from tests.support.builders.champion_ratings import rate_champion
 from tests.support.builders.cluster_state import GAME, A, B, StateBuilder, selfplay
 from tests.support.builders.settings import build_settings
 from tests.support.nodes.lone_node import lone_pipeline
@@ -243,6 +244,16 @@ async def test_champions_are_installed_on_change_and_a_damaged_file_is_reported_
         assert loop.node.status.champion_files == host.installer.damaged
     assert [(event["expected_sha256"], event["found_sha256"]) for event in host.events("CANONICAL_DAMAGED")] == [(A, B)]
     assert [record.levelname for record in caplog.records if "a flipped bit" in record.message] == ["ERROR"]
+
+
+@threadless
+async def test_a_rating_is_installed_at_once_even_if_it_arrives_as_the_node_stops(host):
+    async with host.build():
+        host.cluster.force_promote(A)
+        await host.skip(0)
+        passes = host.installer.passes
+        rate_champion(host.cluster)
+    assert host.installer.passes == passes + 1
 
 
 @threadless
