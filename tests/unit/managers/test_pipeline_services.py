@@ -61,7 +61,8 @@ class FakeInstaller:
     def repair_registry(self, _now):
         return ()
 
-    def install_champions(self, _state, _now):
+    def install_champions(self, state, _now):
+        self.state = state
         self.passes += 1
         return self.outcomes
 
@@ -250,10 +251,9 @@ async def test_champions_are_installed_on_change_and_a_damaged_file_is_reported_
 async def test_a_rating_is_installed_at_once_even_if_it_arrives_as_the_node_stops(host):
     async with host.build():
         host.cluster.force_promote(A)
-        await host.skip(0)
-        passes = host.installer.passes
+        await asyncio.sleep(pipeline.PASS_S + REACTION_S)
         rate_champion(host.cluster)
-    assert host.installer.passes == passes + 1
+    assert A in host.installer.state.learner(GAME).ladder_ratings
 
 
 @threadless

@@ -154,17 +154,19 @@ def test_a_temporary_node_starts_only_in_a_stopped_folder_that_the_command_addre
     cli, node, embedded_node, monkeypatch
 ):
     NodeFolder(Path()).log.mkdir()
-    cli(f"experiment show 7 --url {URL}")
-    cli("experiment show 7 --data-dir typo")
+    node.responses["POST /admin/experiments/7/cancel"] = FINISHED
+    cli(f"experiment cancel 7 --url {URL}")
+    cli("experiment cancel 7 --data-dir typo")
     with monkeypatch.context() as patch:
         patch.setenv("RINGRIFT_P2P_URL", URL)
-        cli("experiment show 7")
+        cli("experiment cancel 7")
+    cli("experiment show 7")  # only reads
     assert embedded_node == []
 
-    cli("experiment show 7")
+    cli("experiment cancel 7")
     cli("experiment train --set training.steps=10")
     node.responses["GET /health"] = {}
-    cli("experiment show 7")
+    cli("experiment cancel 7")
     assert embedded_node == [frozenset(), EXPERIMENTS]
 
 

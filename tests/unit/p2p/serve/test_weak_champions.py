@@ -112,7 +112,7 @@ def test_the_bundled_net_plays_until_a_champion_is_rated_as_not_weaker(tmp_path,
         (["gate", "weak rating", "owner"], "champion"),
         (["expert-v3", "owner", "gate"], EXPERT),
         (["expert-v3", "no gauntlet"], EXPERT),
-        (["expert-v3", "gate", "weak rating", "gate"], EXPERT),
+        (["expert-v3", "gate", "weak rating", "weak rating", "gate"], EXPERT),
     ],
 )
 def test_an_unrated_champion_plays_only_if_the_gate_leads_to_it_or_the_owner_has_chosen_it(promotions, net):
