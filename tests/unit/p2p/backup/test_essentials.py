@@ -70,7 +70,7 @@ def test_a_restore_charges_and_leaves_alone_the_machines_that_were_running(clust
     ledger = read_ledger(cluster.restore()[0].rental)
     assert ledger.spent_dollars == pytest.approx(dollars)
     assert [rental.phase for rental in ledger.rentals.values()] == []
-    assert ledger.name_prefix == cluster.ledger.name_prefix
+    assert ledger.earlier_prefixes == (cluster.ledger.name_prefix,) != (ledger.name_prefix,)
     assert ledger.end_all_at
 
 

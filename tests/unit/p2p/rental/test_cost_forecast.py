@@ -128,7 +128,7 @@ def test_traffic_and_the_installation_shorten_a_rental():
     price = TrafficPrice(download=0.05)
     forecast = cost_forecast.build_forecast(settings, 1, [MatchedOffer(WISH, build_offer(traffic_price=price))])
     hourly = 0.5 + price.expected_dollars_per_hour
-    assert forecast.dollars == pytest.approx(10 - hourly / 3)  # twenty minutes are reserved
+    assert forecast.dollars == pytest.approx(10 - (hourly + price.reserve_dollars_per_hour) * 25 / 60)
     assert forecast.hours * hourly + price.setup_download_dollars == pytest.approx(forecast.dollars)
 
 
