@@ -85,6 +85,7 @@ def test_an_outdated_ledger_fails_the_backup_and_never_replaces_a_newer_one(clus
             cluster.back_up(node)
     for node in "ab":
         cluster.back_up(node)
+    cluster.advance(60)
     assert len(read_ledger(cluster.restore()[0].rental).past_machines) == 2
 
 
