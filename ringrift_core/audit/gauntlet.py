@@ -17,7 +17,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gate.ablations import ablation_roles
 from ringrift_core.evaluation.gate.gauntlet import PURPOSE, GameGauntlet, GauntletSettings
 from ringrift_core.evaluation.gate.gauntlet_result import FOLDER, MatchupResult, read_gauntlet
-from ringrift_core.evaluation.gate.roles import ABLATIONS, OpponentRole
+from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
 from ringrift_core.evaluation.gate.thresholds import BETA, alpha_for_nth_candidate, matchup_rules
 from ringrift_core.evaluation.gate.verification import TOLERANCE, check_gauntlet
@@ -84,10 +84,6 @@ def verify_gauntlet(wanted: RequestedGauntlet, folder: Path, stem: str) -> tuple
         )
 
     expected_opponents = wanted.opponents
-    if all(matchup.opponent not in ABLATIONS for matchup in result.rows):
-        # An upgraded cluster stores no ablations until it is finalized, so their absence is not cheating. After
-        # finalization, PromotionPolicy refuses a first gauntlet without them.
-        expected_opponents = [(role, sha256) for role, sha256 in expected_opponents if role not in ABLATIONS]
     if result.verdict is not SprtOutcome.PASSED:  # a gauntlet stops at the first matchup that is not passed
         expected_opponents = expected_opponents[: len(result.rows)]
     if [(matchup.opponent, matchup.agent.sha256) for matchup in result.rows] != expected_opponents:

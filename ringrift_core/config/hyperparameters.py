@@ -1,7 +1,7 @@
 """Hyperparameters: the settings of `training` that the loop passes to each training run under the same name.
 
 The settings, the task in the replicated state, the job's spec and the trainer's settings all inherit these fields.
-Add a new one at the end, with the arguments that `field_added_in_schema` in managers/state/schema.py gives a field.
+Add a new one at the end, with the arguments that `optional_field` in managers/state/records/base.py gives a field.
 At its default it is then left out of the state and of `run.json`, so that runs which began without it can continue.
 """
 

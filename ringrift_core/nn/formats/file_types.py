@@ -10,7 +10,6 @@ from ringrift_core.nn.formats.checkpoint_metadata import (
     COMMENT_MAX,
     FORMATS,
     ZIP_END_BYTES,
-    find_format_version,
     parse_zip_comment,
 )
 from ringrift_core.storage import UnreadableError
@@ -81,16 +80,6 @@ def needs_conversion(path: Path) -> bool:
     if start.startswith(ZIP_MAGIC):
         return parse_zip_comment(tail) is None and WRAPPED_NAME.search(start) is not None
     return parse_safetensors_header(start) is not None
-
-
-def read_net_version(path: Path) -> int:
-    """Return the net version that a file declares, by default 1. Raises StorageError if it cannot be read."""
-    start, tail = _read_start_and_tail(path)
-    fields = parse_zip_comment(tail) or {}
-    if version := find_format_version(FORMATS, fields.get("format")):
-        return version
-    marks = (*FORMATS.items(), *EXPORT_FORMATS.items())
-    return max((version for version, mark in marks if mark.encode() in start), default=1)
 
 
 def read_net_size(path: Path) -> str | None:

@@ -228,11 +228,12 @@ def test_a_verdict_that_differs_from_the_stored_one_is_refused(submission):
         verify_gauntlet(replace(WANTED, verdict=SprtOutcome.FAILED), Path(), "")
 
 
-def test_a_first_gauntlet_plays_the_ablations_but_need_not_store_them(submission):
+def test_a_first_gauntlet_without_its_ablations_is_refused(submission):
     first = replace(WANTED, champion=None, anchors=())
     assert OpponentRole.NO_NET in dict(first.opponents)
     submission.result = submission.result.model_copy(update={"rows": submission.result.rows[:2]})
-    assert len(verify_gauntlet(first, Path(), "")) == 2
+    with pytest.raises(StorageError, match="did not play all"):
+        verify_gauntlet(first, Path(), "")
 
 
 @pytest.mark.parametrize(("mismatches", "fault"), [(8, None), (9, "18 of 2000 checked"), (11, "11 of 1000 checked")])

@@ -51,7 +51,7 @@ def test_a_saved_net_has_its_size(game, size):
 
 
 def test_nets_that_users_have_are_nano():
-    """Those that come with RingRift, and those that clusters of released versions have trained."""
+    """Those that come with RingRift, and those that clusters have trained."""
     for game in ("square8_2p", "square19_2p", "hex8_2p", "hexagonal_2p"):
         assert guess_arch(game, expert_net_path(game).stat().st_size) == "nano"
     assert {guess_arch("square8_2p", size_bytes) for size_bytes in (375_101, 375_973, 376_110)} == {"nano"}

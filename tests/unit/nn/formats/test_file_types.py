@@ -21,7 +21,7 @@ def test_the_comment_at_the_end_of_a_large_file_describes_it(tmp_path, monkeypat
     monkeypatch.setattr(file_types, "START_BYTES", 100)
     comment = json.dumps({"format": FORMATS[2], "arch": "40x256"}).encode()
     path = write_archive(tmp_path / "net.pth", "module.stem.weight", comment)
-    assert (file_types.read_net_version(path), file_types.read_net_size(path)) == (2, "40x256")
+    assert file_types.read_net_size(path) == "40x256"
     assert not file_types.needs_conversion(path)
 
 
@@ -35,6 +35,6 @@ def test_a_numpy_archive_has_only_arrays(names, kind):
     assert kind in file_types.describe_wrong_zip_type(names)
 
 
-def test_a_file_that_cannot_be_read_has_no_default_version(tmp_path):
+def test_a_file_that_cannot_be_read_has_no_default_size(tmp_path):
     with pytest.raises(UnreadableError):
-        file_types.read_net_version(tmp_path)
+        file_types.read_net_size(tmp_path)
