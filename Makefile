@@ -16,7 +16,7 @@ ifeq ($(MOVED)$(filter clean,$(MAKECMDGOALS)),yes)
 $(error this folder was renamed or moved; remove $(VENV) and run make again)
 endif
 
-.PHONY: demo test test-slow test-fast test-costs test-mutants check kernels tools javascript-tools system-packages soak-packages bench learn speedup soak soak-short settings-soak experiment-soak backup-soak quiet-soak sync-soak upgrade gpu-sim hosts containers ddp night night-sim rent-soak laptop-soak environments fmt clean
+.PHONY: demo test test-slow test-fast test-costs test-mutants check kernels tools javascript-tools system-packages soak-packages bench learn speedup soak soak-short settings-soak experiment-soak backup-soak quiet-soak sync-soak gpu-sim hosts containers ddp night night-sim rent-soak laptop-soak environments fmt clean
 
 demo: $(VENV)/run.stamp  ## three nodes on this machine until each has a champion, in a terminal until Ctrl-C; continues where it was stopped
 	$(BIN)/ringrift-p2p up --nodes 3 --profile demo --until-champion --stay --minutes 60 --data-dir $(OUT)/demo
@@ -25,7 +25,7 @@ test: $(VENV)/dev.stamp  ## static checks and the fast tier of tests
 	$(MAKE) --no-print-directory --jobs=3 check kernels tools
 	$(PYTEST) --tier=fast
 
-test-slow: $(VENV)/dev.stamp kernels tools  ## all other tests: real clusters, training, the browser, earlier releases
+test-slow: $(VENV)/dev.stamp kernels tools  ## all other tests: real clusters, training, the browser, stored data
 	$(PYTEST) --tier=slow
 
 test-fast: $(VENV)/dev.stamp kernels  ## lint, and the unit tests of the fast tier
@@ -129,10 +129,6 @@ soak: $(VENV)/dev.stamp  ## property tests with far more games, hostile bytes, a
 	RINGRIFT_TEST_SCALE=42 $(BIN)/python -m pytest tests/e2e/node/test_tls_bodies.py
 	rm -rf $(OUT)/slurm
 	$(BIN)/python -m tests.soak.slurm_loop $(CURDIR)/$(OUT)/slurm
-	rm -rf $(OUT)/upgrade
-	$(BIN)/python -m tests.soak.upgrade $(OUT)/upgrade/first --back
-	$(BIN)/python -m tests.soak.upgrade $(OUT)/upgrade/second --back --released 29547593
-	$(BIN)/python -m tests.soak.upgrade $(OUT)/upgrade/third --back --released 5dec6b3d
 	rm -rf $(OUT)/dashboard
 	$(BIN)/python -m tests.soak.dashboard_cluster $(OUT)/dashboard/cluster
 	$(BIN)/python -m tests.soak.dashboard_games $(OUT)/dashboard/games
@@ -147,12 +143,6 @@ gpu-sim: $(VENV)/dev.stamp kernels  ## on an idle host: training and selfplay sh
 	rm -rf $(OUT)/gpu-sim
 	$(BIN)/python -m tests.soak.gpu_sharing $(OUT)/gpu-sim --host-cpu
 
-upgrade: $(VENV)/dev.stamp kernels  ## upgrades from 0.5.0 and 0.4.0 with real nodes: rolling, back, finalized under kill -9, old nodes that return
-	rm -rf $(OUT)/rolling $(OUT)/finalize
-	$(BIN)/python -m tests.soak.upgrade $(OUT)/rolling --back --released 57c4ef85
-	$(BIN)/python -m tests.soak.upgrade $(OUT)/finalize --back --released 2a0a7413
-	$(BIN)/python -m tests.soak.finalize $(OUT)/finalize
-
 backup-soak: $(VENV)/dev.stamp kernels  ## 100 backups while shards are merged and deleted; each is verified and restored
 	rm -rf $(OUT)/backups
 	$(BIN)/python -m tests.soak.backups $(OUT)/backups
@@ -161,7 +151,7 @@ quiet-soak: $(VENV)/dev.stamp kernels  ## three healthy nodes with backups, a we
 	rm -rf $(OUT)/quiet
 	$(BIN)/python -m tests.soak.quiet_cluster $(OUT)/quiet --minutes 30
 
-sync-soak: $(VENV)/dev.stamp kernels  ## as root: each sync strategy delivers nets to eight hosts; the default against an earlier commit; a cluster with 0.3.0
+sync-soak: $(VENV)/dev.stamp kernels  ## as root: each sync strategy delivers nets to eight hosts; the default against an earlier commit
 	rm -rf $(OUT)/sync
 	$(BIN)/python -m tests.soak.sync_strategies $(OUT)/sync
 
@@ -182,7 +172,6 @@ hosts: $(VENV)/dev.stamp tools soak-packages  ## as root: nodes of all kinds on 
 	$(BIN)/python -m tests.soak.mixes $(OUT)/hosts/mixes
 	$(BIN)/python -m tests.soak.lossy_path $(OUT)/hosts/lossy
 	RINGRIFT_TEST_SCALE=10 $(BIN)/python -m pytest tests/e2e/cluster/test_node_behind_nat.py
-	$(BIN)/python -m tests.soak.upgrade $(OUT)/hosts/upgrade --hosts --back
 	sh tests/get_sshd.sh $(VENV)/sshd
 	$(BIN)/python -m tests.soak.rollout $(OUT)/hosts/rollout
 	$(BIN)/python -m tests.soak.debian $(CURDIR)/$(OUT)/hosts/debian

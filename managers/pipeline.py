@@ -38,6 +38,7 @@ from managers.jobs.distillation import DistillationService, LocalTrainingRunner
 from managers.jobs.game_counts import COUNTING_DUTY
 from managers.jobs.gpu.occupancy import count_jobs_per_gpu
 from managers.jobs.offline_selfplay import NoQuorumSelfplay
+from managers.learning_loop import PASS_S, Decide, LearningLoop
 from managers.local_node import LocalNode
 from managers.machine.gpu_probe import create_gpu_probe
 from managers.machine.resource_monitor import ResourceMonitor, ResourceSnapshot
@@ -58,7 +59,6 @@ from managers.state.records.members import DISTILLATION_LEADER
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError, StorageError
 
-PASS_S = 1.0  # time between two passes of a controller while the state does not change
 PASS_MIN_S = 0.05  # shortest time between two passes, however often the state changes
 # State changes wake the controllers of a large cluster at most once in this time multiplied by the number of members,
 # because each pass visits all members and jobs.
@@ -67,7 +67,6 @@ PROPOSALS_MAX = 128  # commands of a decision that the leader proposes at the sa
 IDLE_S = 5.0  # a node that has been idle for this long checks its disk only at this interval
 MEASURE_S = 4.0  # the machine is measured at this interval, once for each heartbeat
 STEP_TIMEOUT_S = 120.0  # timeout of one pass; disks are slow at times
-ROLLBACK_S = 5.0  # canary games are evaluated at this interval, which costs some milliseconds
 CHECK_S = 30.0  # canonical files are checked against the champions' digests at this interval
 MONITOR_S = 5.0  # the learning duties are updated at this interval, which visits all jobs
 CLEAN_S = 300.0  # job folders and unfinished files are cleaned up at this interval
@@ -85,7 +84,6 @@ QUEUED_BY = {  # jobs of a kind are dispatched only if this service is part of t
 }  # fmt: skip
 
 logger = logging.getLogger(__name__)
-Decide = Callable[[ClusterState, float], Decision]
 Tick = Callable[[], Awaitable[None]]
 
 
@@ -238,16 +236,7 @@ class Pipeline:
     def _build_services(self) -> list[Service]:
         node = self.node
         controllers: Mapping[str, Decide] = {
-            "QUEUE_POPULATOR": lambda state, now: self.deciders.populator.decide(
-                state, now, node.unfit_nodes, node.machines
-            ),
-            "TRAINING_COORDINATOR": lambda state, now: self.training.decide(
-                state, now, has_gpu=self.has_usable_gpu, silent=node.silent_nodes
-            ),
             "RUN_HELPER": lambda state, now: decide_helper_jobs(node.settings, state, now, node.silent_nodes),
-            "FEEDBACK_LOOP": self._bind_decider(lambda deciders: deciders.feedback.decide),
-            "SHADOW_TOURNAMENT": self._bind_decider(lambda deciders: deciders.shadow.decide),
-            "RATINGS": self._decide_ratings,
             "EXPERIMENTS": self._decide_experiments,
             "DISPATCHER": self._dispatch_jobs,
             "GAUNTLET_SPLITTER": lambda state, now: self.deciders.splitter.decide(
@@ -255,18 +244,13 @@ class Pipeline:
             ),
         }
         ticks = {name: partial(self._run_controller, name, decide) for name, decide in controllers.items()}
-        decide_promotions = partial(self.promotions.decide, only_requested=self.duty == REQUESTED_PROMOTIONS)
-        promote = partial(self._run_controller, "AUTO_PROMOTION", decide_promotions, in_thread=True)
-        decide_rollbacks = self._bind_decider(lambda deciders: deciders.rollbacks.decide)
-        roll_back = partial(self._run_controller, "ROLLBACK", decide_rollbacks, in_thread=True)
         choose_voters = partial(self._run_controller, "VOTER_POLICY", partial(self._choose_voters, VoterPolicy()))
 
         services = [
             self._periodic_service("JOB_MANAGER", self._reconcile_jobs, critical=True),
             self._periodic_service("MEMBERSHIP", self._ensure_membership, critical=True),
+            *self._learning_loop_services(),
             *(self._periodic_service(name, tick) for name, tick in ticks.items()),
-            self._periodic_service("AUTO_PROMOTION", promote, wake=False),
-            self._periodic_service("ROLLBACK", roll_back, wake=False, interval_s=ROLLBACK_S),
             self._periodic_service("VOTER_POLICY", choose_voters, wake=False),
             self._periodic_service("CURRICULUM", self._publish_curriculum_change, wake=False),
             self._periodic_service("JOB_REAPER", self._revoke_stale_leases),
@@ -280,6 +264,18 @@ class Pipeline:
             WarmStarter(node.live_settings, self.intake, self.promotion, node, node.leadership).service,
         ]
         return [service for service in services if service.name not in EVERYTHING - self.duty]
+
+    def _learning_loop_services(self) -> Iterator[Service]:
+        loop = LearningLoop(
+            node=self.node,
+            get_deciders=lambda: self.deciders,
+            has_usable_gpu=lambda: self.has_usable_gpu,
+            promotions=self.promotions,
+            only_requested=self.duty == REQUESTED_PROMOTIONS,
+        )
+        for step in loop.steps:
+            tick = partial(self._run_controller, step.service, step.decide, in_thread=step.is_slow)
+            yield self._periodic_service(step.service, tick, wake=not step.is_slow, interval_s=step.interval_s)
 
     def _distillation_services(self) -> tuple[Service, ...]:
         """The service that trains small nets; none on a guest, which may not hold its role."""
@@ -345,14 +341,6 @@ class Pipeline:
             lambda: reliability.quarantined,
         )
 
-    def _bind_decider(self, select: Callable[[DeciderSet], Decide]) -> Decide:
-        """Return a `decide` function that looks up its decider on each call, so that it follows the settings."""
-
-        def decide(state: ClusterState, now: float) -> Decision:
-            return select(self.deciders)(state, now)
-
-        return decide
-
     async def _run_controller(self, name: str, decide: Decide, *, in_thread: bool = False) -> None:
         """Run one pass of a controller: if this node leads, decide and propose the resulting commands."""
         if not self.node.is_leader:
@@ -384,10 +372,6 @@ class Pipeline:
                     logger.info("%s: %s was refused: %s", name, payload.kind, result.reason)
                     problem = result.reason
         return problem
-
-    def _decide_ratings(self, state: ClusterState, now: float) -> Decision:
-        only_nets = self.promotions.requested if self.duty == REQUESTED_PROMOTIONS else None
-        return self.deciders.ratings.decide(state, now, only_nets)
 
     def _decide_experiments(self, state: ClusterState, now: float) -> Decision:
         if not any(experiment.is_running for experiment in state.experiments.values()):

@@ -19,7 +19,6 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0  # the upgrade tests run earlier releases
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:

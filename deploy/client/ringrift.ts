@@ -74,7 +74,7 @@ export interface ServedPlayer {
   version: number | null;
   /** On the ladder of the game; null if the player is not rated on it. */
   elo: number | null;
-  /** Set if `elo` is only a bound. Servers before 0.5.0 omit this field and the following ones. */
+  /** Set if `elo` is only a bound. */
   elo_bound?: 'lower' | 'upper' | null;
   /** Not comparable with any `elo`. */
   old_scale_elo?: number | null;

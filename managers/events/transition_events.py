@@ -211,7 +211,6 @@ def _gauntlet_events(job: Job, outcome: tasks.GauntletOutcome) -> TypedPayloads:
         "win_rate": sum(matchup.wins for matchup in matchups) / games,
         "opponent_results": opponent_results,
         "passed": passed,
-        "elo": next((rating.elo for rating in outcome.ratings if rating.sha256 == job.task.candidate), None),
     }
     yield DataEventType.EVALUATION_COMPLETED, {**common_fields, **results}
 
@@ -220,8 +219,6 @@ def _gauntlet_events(job: Job, outcome: tasks.GauntletOutcome) -> TypedPayloads:
         reason = outcome.reason or NO_REASON
         thresholds = {"random": gate.random, "heuristic": gate.heuristic, "previous": gate.champion}
         yield DataEventType.MODEL_PROMOTION_FAILED, {**common_fields, "reason": reason, "thresholds": thresholds}
-
-
 
 
 def _attempt_failed_events(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:

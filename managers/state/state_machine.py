@@ -19,7 +19,7 @@ from managers.state.refusals import RefusalCode
 from ringrift_core.errors import StorageError
 
 COMMAND_START = b'{"form":"ringrift.command/'  # no command of an earlier schema begins like this
-SNAPSHOT_START = re.compile(rb'\{"form":"ringrift\.state/([0-9]{1,6})"')
+SNAPSHOT_START = re.compile(rb'\{"form": ?"ringrift\.state/([0-9]{1,6})"')
 
 
 class SchemaTooNewError(StorageError):

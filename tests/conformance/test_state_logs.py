@@ -1,4 +1,4 @@
-"""Logs that 0.3.0 wrote in schema 1, and 0.4.0 in schema 2, replay to the same bytes, and migrate to one state."""
+"""Logs of every release replay to the bytes that it computed, and migrate to one state (tests/released/README.md)."""
 
 import hashlib
 import json
@@ -8,12 +8,15 @@ from pathlib import Path
 
 import pytest
 
+from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import SCHEMA
 from managers.state.commands import CommandEnvelope, HaltAll, encode
 from managers.state.migrations.schema1.refusals import downgrade_result
 from managers.state.records import jobs, learners, members
 from managers.state.reducers import apply_command
 from managers.state.state_machine import StateMachine
+from p2p.membership.repair.stored_state import read_stopped_node_state
+from tests.support.system.archives import unpack
 
 RELEASED = Path(__file__).parents[1] / "released"
 RECORDING = json.loads(lzma.decompress((RELEASED / "state_logs.json.xz").read_bytes()))
@@ -120,3 +123,14 @@ def test_the_migration_replaces_every_old_encoding():
         assert [bool(re.search(typed, snapshots)) for snapshots in (before, after)] == [False, True], fact
         if old is not None:
             assert [bool(re.search(old, snapshots)) for snapshots in (before, after)] == [True, False], fact
+
+
+def test_the_folders_of_every_release_replay_to_its_state(tmp_path, monkeypatch):
+    monkeypatch.undo()  # real nodes had the real limits
+    monkeypatch.setattr(StateMachine, "migrate", lambda _machine, state: state)
+    unpack(RELEASED / "logs.tar.xz", tmp_path)
+    for name, recorded in json.loads((tmp_path / "digests.json").read_text()).items():
+        state, commands, _ = read_stopped_node_state(NodeFolder(tmp_path / name))
+        digest = hashlib.sha256(MACHINE.dump(state)).hexdigest()
+        assert {"schema": state.schema_version, "commands": commands, "sha256": digest} == recorded, name
+        assert restart(migrate(state)) == migrate(restart(state)), name

@@ -1,5 +1,4 @@
-"""Compares the behaviour of this version with recordings of every release (docs/design/compatibility.md).
+"""Compares this version with a recording of its documented interface, and runs it on the data of every release.
 
-Open first: `scenario/stored.py`. Everything but the tests also runs with the code of a release, so it imports only
-documented names of the product.
+tests/released/README.md says how to add a step and to record. Open first: `scenario/stored.py`.
 """

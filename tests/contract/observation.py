@@ -83,3 +83,13 @@ def is_compatible_type(recorded, current):
         return False
     allowed = set(recorded.replace("number", "number|integer").split("|"))
     return recorded == "null" or set(current.split("|")) <= allowed  # null alone does not reveal a field's type
+
+
+def find_problems(recorded, current):
+    """A line for each recorded fact of a part that no longer holds."""
+    problems = []
+    for step, facts in recorded.items():
+        if step not in current:
+            return [*problems, f"{step}: this recorded step did not run"]
+        problems += [f"{step}: {fact} was {was!r}, is {now!r}" for fact, was, now in compare(facts, current[step])]
+    return problems

@@ -1,64 +1,47 @@
-"""Records a release by running its code: python -m tests.contract.record VERSION COMMIT
+"""Records this version: python -m tests.contract.record [--release]
 
-Writes tests/released/VERSION. An existing data.tar.xz is kept, so after a change to the scenario the diff of the
-recording shows only the changed steps.
+Writes recording.json, whose diff shows what has changed for users. With --release, it first writes a node's data and
+what the scenario finds in it to tests/released/VERSION.
 """
 
 import argparse
-import json
-import os
 import shutil
-import subprocess
 import sys
 import tarfile
 import tempfile
 from pathlib import Path
 
+from ringrift_core.config.version import VERSION
 from tests.contract.observation import MISSING, compare
-from tests.contract.releases import FORMAT, RELEASED, ROOT, format_json
-from tests.contract.runner import Part, run_parts
+from tests.contract.releases import RECORDING, RELEASED, format_json, list_releases
+from tests.contract.runner import Part, run_parts, stored_part
 from tests.contract.scenario import FRESH_PARTS
-from tests.support.system.archives import unpack
 
 
-def check_out(commit, source, target):
-    """Unpack a commit, compile its kernels and list the names that it offers."""
-    subprocess.run(["git", "archive", "--output", f"{source}.tar", commit], cwd=ROOT, check=True)
-    unpack(Path(f"{source}.tar"), source)
-    shutil.rmtree(source / "tests")  # the release's own would hide those of this checkout
-    options = {"cwd": source, "env": os.environ | {"PYTHONPATH": f"{source}{os.pathsep}{ROOT}"}}
-    subprocess.run([sys.executable, "-m", "ringrift_core.kernel_cache"], check=True, **options)
-    if not (target / "offered.json").exists():
-        names = subprocess.check_output([sys.executable, "-m", "tests.conformance.offered"], **options)
-        (target / "offered.json").write_text(format_json(json.loads(names), 2) + "\n")
-
-
-def run_to_end(source, parts):
-    results = run_parts(source, source.parent, parts)
+def run_to_end(folder, parts):
+    results = run_parts(folder, parts)
     if errors := [f"{name}: {result['error']}" for name, result in results.items() if result["error"]]:
         sys.exit("\n".join(errors))
     return results
 
 
-def create_data(source, version, archive):
+def create_data(folder, archive):
     def anonymize(member):
         member.uid, member.gid, member.uname, member.gname = 0, 0, "", ""
         unneeded = Path(member.name).name in {"coordination.log", "tensorboard", "state.pt"}
         return None if unneeded or member.linkname.startswith("/") else member  # such links are inputs of ended jobs
 
-    run_to_end(source, {"history": Part("history.create", version)})
+    run_to_end(folder, {"history": Part("history.create")})
+    archive.parent.mkdir()
     with tarfile.open(archive, "w:xz") as pack:
         for name in ("node", "backup", "names.json"):
-            path = source.parent / "history" / name
-            if path.exists():  # there is no backup before 0.4.0
-                pack.add(path, name, filter=anonymize)
+            pack.add(folder / "history" / name, name, filter=anonymize)
 
 
-def record_steps(source, version, archive):
+def record_steps(folder):
     """Run the scenario twice: a fact that varies between runs would make the test flaky."""
-    parts = {name: Part(f"{name}.run", version) for name in FRESH_PARTS}
-    parts["stored"] = Part("stored.run", version, str(archive))
-    results = run_to_end(source, parts | {f"{name}-again": part for name, part in parts.items()})
+    parts = {name: Part(f"{name}.run") for name in FRESH_PARTS} | {"stored": stored_part(list_releases()[-1])}
+    results = run_to_end(folder, parts | {f"{name}-again": part for name, part in parts.items()})
     unstable = [
         f"{step}: {difference}"
         for name in parts
@@ -71,26 +54,31 @@ def record_steps(source, version, archive):
     return {name: results[name]["steps"] for name in parts}
 
 
+def select_values(steps):
+    """The steps that show a value of the data, without the types of their fields."""
+    return {
+        step: {fact: value for fact, value in facts.items() if not fact.startswith("fields")}
+        for step, facts in steps.items()
+        if any(fact.startswith("value") for fact in facts)
+    }
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("version")
-    parser.add_argument("commit")
-    arguments = parser.parse_args()
-    target, folder = RELEASED / arguments.version, Path(tempfile.mkdtemp(prefix="record-")).resolve()
-    source, archive = folder / "source", target / "data.tar.xz"
+    parser.add_argument("--release", action="store_true")
+    is_release = parser.parse_args().release
+    folder = Path(tempfile.mkdtemp(prefix="record-")).resolve()
     print(f"Working in {folder}, which is kept after a failure.")
-    target.mkdir(exist_ok=True)
-    commit = subprocess.check_output(["git", "rev-parse", arguments.commit], cwd=ROOT, text=True).strip()
-    check_out(commit, source, target)
-    if not archive.exists():
-        create_data(source, arguments.version, archive)
-    clients = run_to_end(source, {"clients": Part("stored.capture_clients", arguments.version, str(archive))})
-    (target / "clients.json").write_text(format_json(clients["clients"]["returned"], 3) + "\n")
-    recording = {"format": FORMAT, "commit": commit, **record_steps(source, arguments.version, archive)}
+    if is_release:
+        create_data(folder, RELEASED / VERSION / "data.tar.xz")
+
+    recording = record_steps(folder)
     text = format_json(recording, 3) + "\n"
     if invalid := [line for line in text.splitlines() if MISSING in line or folder.name in line]:
         sys.exit("\n".join(["These values do not exist, or contain a path of this machine:", *invalid]))
-    (target / "recording.json").write_text(text)
+    RECORDING.write_text(text)
+    if is_release:
+        (RELEASED / VERSION / "expected.json").write_text(format_json(select_values(recording["stored"]), 1) + "\n")
     shutil.rmtree(folder)
 
 

@@ -1,25 +1,19 @@
-"""The recorded releases and their files in tests/released."""
+"""The recording of the interface, and the releases whose data is in tests/released."""
 
 import json
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 RELEASED = ROOT / "tests" / "released"
-FORMAT = "ringrift.contract/1"
+RECORDING = Path(__file__).with_name("recording.json")
 
 
 def parse_version(version):
     return tuple(map(int, version.split(".")))
 
 
-def recorded_releases():
-    return sorted((path.parent.name for path in RELEASED.glob("*/recording.json")), key=parse_version)
-
-
-def read_recording(folder):
-    recording = json.loads((folder / "recording.json").read_text("utf-8"))
-    assert recording["format"] == FORMAT
-    return recording
+def list_releases():
+    return sorted((path.parent.name for path in RELEASED.glob("*/data.tar.xz")), key=parse_version)
 
 
 def format_json(value, depth, indent=""):

@@ -1,4 +1,4 @@
-"""Runs parts of the scenario with the code of one source tree, each in a process and a folder of its own."""
+"""Runs parts of the scenario, each in a process and a folder of its own."""
 
 import gc
 import json
@@ -15,35 +15,38 @@ from pathlib import Path
 import time_machine
 
 from tests.contract.processes import ENTRY_POINTS, FORK, before_command, kill_tree
-from tests.contract.releases import ROOT
+from tests.contract.releases import RELEASED, ROOT
 from tests.contract.user import User
 from tests.support.system.archives import unpack
 from tests.support.system.ports import free_ports
 
 FORK_SERVER = "--fork-server"
 PARALLEL = 4  # parts spend much of their time waiting
-PRELOADED = (*ENTRY_POINTS.values(), "p2p.orchestrator", "p2p.client", "ringrift_core.nn.checkpoint",
-             "ringrift_core.evaluation.gauntlet")  # fmt: skip
+PRELOADED = (*ENTRY_POINTS.values(), "p2p.node.running", "p2p.client", "ringrift_core.nn.formats.checkpoint")
 
 
 @dataclass(frozen=True)
 class Part:
     function: str  # MODULE.FUNCTION in the package `scenario`
-    release: str | None = None  # whose features are used; None: all
+    release: str | None = None  # the release that wrote `data`
     data: str | None = None  # an archive that is unpacked first
 
 
-def run_parts(source, folder, parts, *, fork_server=False):
+def stored_part(release):
+    return Part("stored.run", release, str(RELEASED / release / "data.tar.xz"))
+
+
+def run_parts(folder, parts, *, fork_server=False):
     """For each name in `parts`: its observations, its return value, and the traceback if it ended early."""
     environment = {
         name: value
         for name, value in os.environ.items()
         if name == "RINGRIFT_CACHE_DIR" or not name.startswith(("RINGRIFT_", "P2P_", "VAST_", "RUNPOD_"))
     }
-    environment["PYTHONPATH"] = os.pathsep.join(map(str, (source, ROOT, ROOT / "tests" / "quick_exit")))
+    environment["PYTHONPATH"] = os.pathsep.join(map(str, (ROOT, ROOT / "tests" / "quick_exit")))
     environment |= {"OMP_NUM_THREADS": "1", "OPENBLAS_NUM_THREADS": "1", "CUDA_VISIBLE_DEVICES": "", "NO_COLOR": "1"}
     plan = json.dumps({name: asdict(part) for name, part in parts.items()})
-    command = [sys.executable, "-m", __name__, source, plan, *([FORK_SERVER] if fork_server else [])]
+    command = [sys.executable, "-m", __name__, plan, *([FORK_SERVER] if fork_server else [])]
     # Linux divides the CPU between sessions first. In ours, busy tests would starve the nodes' low-priority children.
     with subprocess.Popen(command, cwd=folder, env=environment, start_new_session=True) as runner:
         try:
@@ -73,7 +76,7 @@ def run_part(name, part, ports):
 
 
 def use_fork_server():
-    """Let commands fork their children too. The server works only with today's source, so it is imported late."""
+    """Let commands fork their children too."""
     from tests.forkserver.preload import preload
     from tests.forkserver.server import fork_own_server
 
@@ -81,13 +84,11 @@ def use_fork_server():
     before_command.append(fork_own_server)
 
 
-def main(source, plan, *options):
+def main(plan, *options):
     if FORK_SERVER in options:
         use_fork_server()
     for module in PRELOADED:
-        assert Path(import_module(module).__file__).is_relative_to(source), f"{module} is not from {source}"
-    if (Path(source) / "p2p" / "node").is_dir():  # since 0.2.0
-        import_module("p2p.node.running")
+        import_module(module)
     gc.freeze()
     parts, running = json.loads(plan), {}
     ports = free_ports(2 * len(parts))

@@ -1,32 +1,35 @@
-"""This version behaves as every release did, except for the accepted differences."""
+"""This version behaves as its recording says, and finds in the data of every release what that release found."""
 
+import json
 import re
 
 import pytest
 import typer
 
-from managers.state.schema import SCHEMA_NEWEST
 from p2p.api.routes import ROUTES, find_route
 from p2p.auth.principals import NODES
 from p2p.cli.main import app
 from p2p.cli.node import app as node_app
 from p2p.serve.move_server import ROUTES as SERVE_ROUTES
-from tests.contract.accepted import ACCEPTED, NOT_COVERED
-from tests.contract.differences import find_problems
-from tests.contract.format_marks import READABLE
-from tests.contract.releases import RELEASED, ROOT, read_recording, recorded_releases
-from tests.contract.runner import Part, run_parts
+from tests.contract.observation import find_problems
+from tests.contract.releases import RECORDING, RELEASED, list_releases
+from tests.contract.runner import Part, run_parts, stored_part
 from tests.contract.scenario import FRESH_PARTS
 
-RELEASES = recorded_releases()
-SCHEMAS = {"unfinalized": "stored.run_unfinalized", "finalized": "stored.run_finalized"}
-# The data of a release that has the newest schema leaves nothing to finalize.
-STORED_CASES = [
-    (release, schema)
-    for release in RELEASES
-    for schema in SCHEMAS
-    if schema == "unfinalized" or READABLE[release].get("state", 1) < SCHEMA_NEWEST
-]
+RELEASES = list_releases()
+NOT_COVERED = {
+    "Only nodes call these.": (
+        "POST /cluster/adopt", "POST /cluster/join", "POST /cluster/proof", "POST /cluster/reach",
+    ),
+    "Only the same version uses these: its backups, its dashboard and the machines that it rents.": (
+        "GET /admin/state", "GET /dashboard/{version}/{file}", "GET /dashboard/{version}/vendor/{file}",
+        "GET /package/{digest}", "ringrift-p2p guard", "GET /experiments/{id}/curves",
+    ),
+    "These measure the machine or compile for it, which takes too long for this test.": (
+        "ringrift bench search", "ringrift bench selfplay", "ringrift bench train", "ringrift warmup",
+    ),
+    "Its findings and exit code depend on the machine.": ("ringrift-p2p doctor",),
+}  # fmt: skip
 
 pytestmark = pytest.mark.timeout(2400)  # the first test runs the whole scenario
 
@@ -35,39 +38,28 @@ pytestmark = pytest.mark.timeout(2400)  # the first test runs the whole scenario
 def results(request, tmp_path_factory):
     """Runs the parts that the selected tests need, side by side."""
     parts = {name: Part(f"{name}.run") for name in FRESH_PARTS}
-    for release, schema in STORED_CASES:
-        parts[f"{release}-{schema}"] = Part(SCHEMAS[schema], release, str(RELEASED / release / "data.tar.xz"))
+    parts |= {release: stored_part(release) for release in RELEASES}
     tests = [item for item in request.session.items if item.path == request.path and "results" in item.fixturenames]
     if all(hasattr(test, "callspec") for test in tests):
         parts = {name: part for name, part in parts.items() if any(name in test.callspec.id for test in tests)}
     fork_server = request.config.pluginmanager.has_plugin("forkserver")
-    return run_parts(ROOT, tmp_path_factory.mktemp("contract"), parts, fork_server=fork_server)
+    return run_parts(tmp_path_factory.mktemp("contract"), parts, fork_server=fork_server)
 
 
-def check(release, part, result):
-    accepted = [entry for entry in ACCEPTED.get(part, ()) if release in entry.releases]
-    problems = find_problems(read_recording(RELEASED / release)[part], result["steps"], accepted)
+def check(recorded, result):
+    problems = find_problems(recorded, result["steps"])
     if problems or result["error"]:
         pytest.fail("\n".join([*problems, result["error"]]), pytrace=False)
 
 
-@pytest.mark.parametrize(("release", "schema"), STORED_CASES)
-def test_a_node_on_released_data_behaves_as_the_release_did(results, release, schema):
-    result = results[f"{release}-{schema}"]
-    check(release, "stored", result)
-    unreadable = result["returned"]
-    assert bool(unreadable) == (schema == "finalized"), f"only finalizing may end the way back: {unreadable}"
-
-
-@pytest.mark.parametrize("part", FRESH_PARTS)
 @pytest.mark.parametrize("release", RELEASES)
-def test_a_new_installation_behaves_as_the_release_did(results, release, part):
-    check(release, part, results[part])
+def test_the_data_of_a_release_opens_whole(results, release):
+    check(json.loads((RELEASED / release / "expected.json").read_text()), results[release])
 
 
-def test_accepted_differences_name_recorded_releases_and_parts():
-    assert ACCEPTED.keys() <= {"stored", *FRESH_PARTS}
-    assert {release for entries in ACCEPTED.values() for entry in entries for release in entry.releases} <= {*RELEASES}
+@pytest.mark.parametrize("part", [*FRESH_PARTS, RELEASES[-1]])
+def test_the_interface_is_as_recorded(results, part):
+    check(json.loads(RECORDING.read_text())[part if part in FRESH_PARTS else "stored"], results[part])
 
 
 def list_commands(name, command):

@@ -38,7 +38,7 @@ IDLE = "--set node.disable_local_tasks=true"
 
 
 class User:
-    """Uses the features of `release` (None: all features) in the current folder."""
+    """Works in the current folder, on data that `release` wrote."""
 
     def __init__(self, release, ports):
         self.release = release

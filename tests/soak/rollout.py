@@ -2,8 +2,9 @@
 
 python -m tests.soak.rollout FOLDER
 
-A cluster is installed; an upgrade meets a machine on which the new version does not start, and goes back; then all are
-upgraded while games are played. Prints a line for each step; exit code 1 where one ended otherwise.
+A cluster is installed; an upgrade meets a machine on which the new version does not start, and stops; once that is
+repaired, the same command upgrades all of them, and no game is lost.
+Prints a line for each step; exit code 1 where one ended otherwise.
 """
 
 import argparse
@@ -125,16 +126,15 @@ def steps(folder: Path, net: str, machines: dict[str, BootedMachine]):
     endless = "config set selfplay.bootstrap_games=1000000 --data-dir /var/lib/ringrift"
     print(machines["a"].run(f"{sys.prefix}/bin/ringrift-p2p {endless}"), file=sys.stderr)
 
+    before = games()
     breaking = "printf '#!/bin/sh\\nexit 1\\n' > /opt/two/bin/ringrift-p2p"
     kept = machines[BROKEN].run(f"cat /opt/two/bin/ringrift-p2p; {breaking}")
     code, said = rolled_out("two")
-    went_back = code == 1 and "rolling back" in said and versions() == {"active\nExecStart=/opt/one"}
-    yield step("went back", held=went_back, said=said)
+    yield step("stopped", held=code == 1 and "the rollout has stopped" in said, said=said)
 
     machines[BROKEN].run(f"cat > /opt/two/bin/ringrift-p2p <<'END'\n{kept}\nEND")
-    before = games()
     code, said = rolled_out("two")
-    upgraded = code == 0 and versions() == {"active\nExecStart=/opt/two"} and games() > before
+    upgraded = code == 0 and versions() == {"active\nExecStart=/opt/two"} and games() >= before
     yield step("upgraded", held=upgraded, said=said)
 
 

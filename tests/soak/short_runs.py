@@ -27,7 +27,6 @@ ON_LOOPBACK = (
     "tests.soak.environments FOLDER",
     "tests.soak.experiment_guests FOLDER",
     "tests.soak.experiments FOLDER --experiments 1",
-    "tests.soak.finalize FOLDER single",
     "tests.soak.first_minutes FOLDER --runs 1 --compiled",
     "tests.soak.gpu_sharing FOLDER --machine 8GiB-12",
     "tests.soak.manager_methods",
@@ -48,7 +47,6 @@ ON_LOOPBACK = (
     "tests.soak.settings_elections FOLDER --nodes 3 --kills 1",
     "tests.soak.slurm_loop FOLDER",
     "tests.soak.stopped_raft FOLDER --minutes 1 --least-share 0.8",  # the killed job's restart weighs more
-    "tests.soak.upgrade FOLDER --released 57c4ef85",
 )
 IN_NAMESPACES = (
     "tests.soak.containers FOLDER compose",

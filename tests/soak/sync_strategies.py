@@ -1,13 +1,12 @@
 """Each sync strategy delivers nets from the leader to eight real nodes on shaped links (tests/hosts).
 
-python -m tests.soak.sync_strategies FOLDER [--parts strategies baseline mixed]
+python -m tests.soak.sync_strategies FOLDER [--parts strategies baseline]
 
 As root. One receiver is behind NAT and two are spot nodes. Prints a line of JSON per net: the seconds from its
 promotion until all running nodes have installed it, and the bytes that each host has sent, in copies of the net.
 
 strategies   each one by the setting, and by the route while a receiver loses power and restarts
 baseline     the default against the last commit without strategies
-mixed        a cluster that is led by release 0.3.0, with one node of each strategy
 """
 
 import argparse
@@ -32,7 +31,7 @@ from ringrift_core.registry.model_files import file_sha256
 from tests.soak.servers import GAME, ServerCluster, hindered, hosts, is_converged, servers
 
 ROOT = Path(__file__).parents[2]
-BASELINE, RELEASE = "ceb9be0b", "5dec6b3d"
+BASELINE = "ceb9be0b"
 NAMES, FOUNDERS, SPOT, NAT = "abcdefghi", "abc", "gh", "i"
 STRATEGIES = ("hybrid", "broadcast", "ephemeral", "auto")
 RATE, SIZE = "50mbit", "small"
@@ -66,7 +65,7 @@ def export(commit: str, folder: Path) -> Path:
     tree.mkdir(parents=True, exist_ok=True)
     archive = subprocess.run(["git", "-C", ROOT, "archive", commit], check=True, capture_output=True).stdout
     subprocess.run(["tar", "-x", "-C", tree], input=archive, check=True)
-    # 0.3.0 needs a constant that some builds of Python lack.
+    # The baseline needs a constant that some builds of Python lack.
     (tree / "sitecustomize.py").write_text(f"import socket\nsocket.TCP_NOTSENT_LOWAT = {TcpOption.NOTSENT_LOWAT:d}\n")
     return tree
 
@@ -208,17 +207,8 @@ def check_baseline(folder: Path) -> Iterator[str]:
         yield f"the default is slower than {BASELINE}, or its leader uploads more"
 
 
-def check_mixed(folder: Path) -> Iterator[str]:
-    upgraded = dict(zip("defg", STRATEGIES, strict=True))
-    with running(folder / "mixed", export(RELEASE, folder), upgraded) as cluster:
-        yield from check_receipts(cluster, "d", deliver(cluster, "mixed"), upgraded)
-        response = cluster.request("d", "POST", ROUTE, {"model_path": f"canonical_{GAME}.pth", "strategy": "auto"})
-        if "not_finalized" not in str(response):
-            yield f"a strategy for one net was not refused before finalization: {response}"
-
-
 def main() -> int:
-    parts = {"strategies": check_strategies, "baseline": check_baseline, "mixed": check_mixed}
+    parts = {"strategies": check_strategies, "baseline": check_baseline}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("folder", type=Path)
     parser.add_argument("--parts", nargs="+", choices=parts, default=list(parts))

@@ -1,84 +1,107 @@
-"""Finalizing an upgrade on nodes; tests/soak/finalize.py does it with nodes of the earlier release."""
+"""Upgrades three voters of 0.6.0 that were killed at three log positions (tests/released/README.md)."""
 
-import json
-import sys
+from pathlib import Path
+from random import Random
+from unittest.mock import AsyncMock
 
 import aiohttp
 import pytest
-from typer.testing import CliRunner
 
-from managers.state.schema import SCHEMA_NEWEST
-from p2p.auth.schema_fence import SCHEMA_HEADER
-from p2p.cli.node import app
-from p2p.doctor.node_probes import probe_running_node
-from p2p.rollout import rollback_check
+from managers.state.cluster_state import SCHEMA
+from managers.state.state_machine import StateMachine
+from p2p.membership.addresses.monitor import OwnAddressMonitor
+from p2p.membership.addresses.moved_voters import MovedVoterFinder
+from p2p.membership.join import client
 from tests.support.nodes.process_cluster import is_converged
+from tests.support.system.archives import unpack
+from tests.support.virtual.cluster import virtual_cluster
 
-FINALIZE = "/admin/upgrade/finalize"
-
-
-def start_founder(cluster, schema=2):
-    cluster.start("a", (), f"node.initial_schema={schema}")
-    cluster.until(is_converged)
+LOGS = Path(__file__).parents[1] / "released" / "logs.tar.xz"
+VOTERS = ("node-1", "node-2", "node-3")
+KILLS = 20
 
 
 @pytest.fixture
-def old_nodes(cluster):
-    """The requests of these nodes name schema 2, which is also what this release is to a later one."""
-    names = set()
+def old_cluster(tmp_path):
+    unpack(LOGS, tmp_path)
+    with virtual_cluster(tmp_path / "0.6.0" / "killed", VOTERS) as cluster:
+        # The addresses in the stored state do not exist in this network.
+        addresses = {name: f"127.0.0.1:{cluster.ports[name]}" for name in VOTERS}
+        cluster.patch.setattr(MovedVoterFinder, "new_addresses", addresses)
+        cluster.patch.setattr(OwnAddressMonitor, "check_own_reachability", AsyncMock())
+        cluster.wait_s = 60
+        yield cluster
+
+
+def start(cluster, *names):
+    for name in names:
+        cluster.start(
+            name, [peer for peer in VOTERS if peer != name], f"node.advertise=127.0.0.1:{cluster.ports[name]}"
+        )
+
+
+def check_nothing_is_lost(cluster):
+    cluster.until(lambda statuses: is_converged(statuses) and all(it["schema_version"] == SCHEMA for it in statuses))
+    nodes = [cluster.nodes[name].local for name in cluster.processes]
+    cluster.wait(lambda: len({StateMachine().dump(node.state) for node in nodes}) == 1)
+
+    state = nodes[0].state
+    learner = state.learner("square8_2p")
+    assert (learner.champion[:16], learner.total_data.games) == ("665d430449662047", 3401)
+    assert state.settings.find_revision(5).reason == "acknowledged by two voters"
+    assert state.settings.values["training.steps"] in {800, 777}  # the second was never acknowledged
+
+
+@pytest.mark.parametrize("late", VOTERS)
+def test_any_majority_upgrades_the_cluster_and_the_last_voter_follows(old_cluster, late):
+    start(old_cluster, *(name for name in VOTERS if name != late))
+    old_cluster.wait(lambda: any(node.local.is_leader for node in old_cluster.nodes.values()))
+    assert (
+        next(node for node in old_cluster.nodes.values() if node.local.is_leader).local.state.schema_version == SCHEMA
+    )
+    start(old_cluster, late)
+    check_nothing_is_lost(old_cluster)
+
+
+@pytest.mark.parametrize("writes", range(1, KILLS + 1))
+def test_nodes_that_are_killed_during_the_upgrade_lose_nothing(old_cluster, writes):
+    """One, two or all nodes are killed after so many writes to their logs."""
+    sizes = set()
+
+    def has_written():
+        sizes.add(tuple(path.stat().st_size for path in sorted(old_cluster.folder.glob("*/raft/group/log-*"))))
+        return len(sizes) > writes
+
+    start(old_cluster, *VOTERS)
+    assert old_cluster.scheduler.run(old_cluster.wait_s, has_written)
+    victims = Random(writes).sample(VOTERS, 1 + writes % 3)
+    for name in victims:
+        old_cluster.kill(name)
+    start(old_cluster, *victims)
+    check_nothing_is_lost(old_cluster)
+
+
+@pytest.mark.parametrize("user_agent", ["ringrift-node", "ringrift-node/99.0.0"])
+def test_a_node_of_another_release_is_refused_and_told_what_to_do(cluster, user_agent):
     create_session = aiohttp.ClientSession.__init__
 
-    def create_old_session(session, *arguments, **options):
+    def create_other_session(session, *arguments, **options):
         create_session(session, *arguments, **options)
-        if cluster.current in names:
-            session.headers[SCHEMA_HEADER] = "2"
+        if cluster.current == "b":
+            session.headers["User-Agent"] = user_agent
 
-    cluster.patch.setattr(aiohttp.ClientSession, "__init__", create_old_session)
-    return names
-
-
-def upgrade(cluster, name, *words):
-    arguments = ["upgrade", *words, "--json", "--data-dir", str(cluster.folder / name)]
-    return json.loads(CliRunner().invoke(app, arguments, catch_exceptions=False).stdout)
-
-
-def test_an_upgrade_is_finalized_once_all_members_are_ready_and_then_locks_out_old_nodes(cluster, old_nodes):
-    start_founder(cluster)
-    old_nodes.add("b")
+    cluster.patch.setattr(aiohttp.ClientSession, "__init__", create_other_session)
+    cluster.start("a")
+    cluster.until(is_converged)
     cluster.start("b", "a")
-    cluster.until(lambda statuses: is_converged(statuses) and "Too old: b." in upgrade(cluster, "a", "status")["text"])
-    assert "Too old: b." in cluster.request("a", "POST", FINALIZE, {"ignore_offline": True})["error"]["message"]
+    cluster.wait(lambda: "install the newer release" in cluster.request("b").get("waits_for", ""))
+    assert list(cluster.nodes["a"].local.state.members) == ["a"]
 
-    cluster.kill("b")
-    old_nodes.clear()
+
+def test_a_node_does_not_join_a_peer_of_another_release_that_would_admit_it(cluster):
+    cluster.start("a")
+    cluster.until(is_converged)
+    cluster.patch.setattr(client, "VERSION", "99.0.0")
     cluster.start("b", "a")
-    cluster.until(lambda _: cluster.request("b", "GET", "/advice").get("hints"))
-    assert cluster.request("a", "GET", "/health")["status"] == "ok"
-    assert "upgrade finalize" in probe_running_node(cluster.folder / "b")[0].upgrade
-    assert [upgrade(cluster, "b", "finalize")["changed"] for _ in range(2)] == [True, False]
-    cluster.until(lambda statuses: all(status["schema_version"] == SCHEMA_NEWEST for status in statuses))
-    assert len(cluster.request("b", "GET", "/events?types=UPGRADE_FINALIZED")["events"]) == 1
-
-    cluster.kill("b")
-    old_nodes.add("b")
-    cluster.start("b", "a")
-    assert "upgrade RingRift on b" in str(cluster.wait_for_exit("b"))
-    cluster.until(lambda _: "b is too old" in json.dumps(cluster.request("a", "GET", "/advice")))
-
-
-@pytest.mark.parametrize(("initial_schema", "script"), [(1, "exit 1"), (2, "echo 2")], ids=["0.3.0", "0.4.0"])
-def test_a_stopped_single_node_is_finalized_in_its_folder_and_not_rolled_back_afterwards(
-    cluster, initial_schema, script
-):
-    start_founder(cluster, initial_schema)
-    stub = cluster.folder / "python"  # responds as that release does to the query for its newest schema
-    stub.write_text(f"#!/bin/sh\n{script}\n")
-    stub.chmod(0o755)
-    old_python = str(stub)
-    folder = str(cluster.folder / "a")
-    cluster.kill("a")
-    assert upgrade(cluster, "a", "status")["can_finalize"]
-    assert rollback_check.main(folder, old_python) == 0
-    assert [upgrade(cluster, "a", "finalize")["changed"] for _ in range(2)] == [True, False]
-    assert rollback_check.main(folder, old_python) == rollback_check.REFUSED
-    assert rollback_check.main(folder, sys.executable) == 0
+    cluster.wait(lambda: "install the newer release" in cluster.request("b").get("waits_for", ""))
+    assert list(cluster.nodes["a"].local.state.members) == ["a"]

@@ -17,19 +17,19 @@ SHORT_JOBS = {
 
 def write_net(user, version):
     """Write node/models/netVERSION.pth. Its weights are zero, so that it compresses to almost nothing."""
-    from ringrift_core.nn.checkpoint import CheckpointHead, save_checkpoint
-
     from ringrift_core.game.config_key import ConfigKey
+    from ringrift_core.nn.formats.checkpoint import save_checkpoint
+    from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
     from ringrift_core.nn.net import Net
 
     net, path = Net(ConfigKey.parse("hex8_2p"), "nano"), Path(f"node/models/net{version}.pth")
     for weights in net.parameters():
         weights.data.zero_()
     path.parent.mkdir(parents=True, exist_ok=True)
-    user.names[f"net{version}"] = save_checkpoint(path, net, CheckpointHead(version, "2026-01-01T00:00:00+00:00"))
+    user.names[f"net{version}"] = save_checkpoint(path, net, CheckpointMetadata(version, "2026-01-01T00:00:00+00:00"))
 
 
-def add_schema_2_records(user):
+def add_settings_and_experiment(user):
     """Revisions of the cluster's settings, a finished experiment and an uploaded net with a name."""
     for change in ("set training.weight_decay=0.001 --reason 'more decay'", "set training.passes=3", "undo"):
         user.prepare(f"ringrift-p2p config {change} --data-dir node")
@@ -43,8 +43,7 @@ def add_schema_2_records(user):
 
 def create(user):
     options = " ".join(f"--set {key}={value}" for key, value in SHORT_JOBS.items())
-    if user.has("0.5.0"):
-        options += " --set evaluation.rating_games=2"
+    options += " --set evaluation.rating_games=2"
     with user.node(f"{options} {IDLE}"):
         # The node never has net 1, so its registry's numbers differ from those that the nets carry.
         for version in (2, 3, 4, 5):
@@ -57,21 +56,16 @@ def create(user):
         for kind in ("selfplay", "training", "gauntlet"):
             jobs = user.fetch(f"/jobs?kind={kind}&status=ended", lambda body: body["jobs"])["jobs"]
             user.names[kind] = jobs[-1]["id"]
-        if user.has("0.4.0"):
-            add_schema_2_records(user)
-        if user.has("0.5.0"):
-            user.fetch("/jobs?kind=rating&status=ended", lambda body: body["jobs"])
+        add_settings_and_experiment(user)
+        user.fetch("/jobs?kind=rating&status=ended", lambda body: body["jobs"])
         user.prepare("ringrift loop --halt --reason 'for the upgrade' --data-dir node")
         user.fetch("/jobs?status=running", lambda body: not body["jobs"])
         user.names["candidate"] = next(net["sha256"] for net in user.fetch("/models")["models"] if net["parent"])
-        if user.has("0.2.0"):
-            invitation = json.loads(user.prepare("ringrift-p2p tokens create --json --data-dir node"))["tokens"][0]
-            user.names |= {"guest": invitation["node"], "guest_token": invitation["token"]}
-        if user.has("0.3.0"):
-            viewer = json.loads(user.prepare("ringrift-p2p tokens create --look --json --data-dir node"))["tokens"][0]
-            user.names |= {"viewer": viewer["node"], "view_token": viewer["token"]}
-        if user.has("0.4.0"):
-            user.prepare("ringrift backup backup --data-dir node")
+        invitation = json.loads(user.prepare("ringrift-p2p tokens create --json --data-dir node"))["tokens"][0]
+        user.names |= {"guest": invitation["node"], "guest_token": invitation["token"]}
+        viewer = json.loads(user.prepare("ringrift-p2p tokens create --look --json --data-dir node"))["tokens"][0]
+        user.names |= {"viewer": viewer["node"], "view_token": viewer["token"]}
+        user.prepare("ringrift backup backup --data-dir node")
     for path in (*Path("node").glob("data/jobs/**/*.json"), *Path("node").glob("logs/jobs/*.log")):
         path.write_text(path.read_text().replace(f"{Path.cwd()}/", ""))
     names = {name: value for name, value in user.names.items() if name not in {"cwd", "url"}}

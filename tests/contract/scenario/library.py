@@ -1,6 +1,5 @@
 """Programs written from docs/reference/python.md. Each function is one program, with its own imports."""
 
-import inspect
 import os
 from datetime import UTC, datetime
 from functools import reduce
@@ -25,20 +24,19 @@ VARIABLES = {
 
 def run(user):
     user.follow(settings, events, programs)
-    if user.has("0.4.0"):
-        user.follow(research)
+    user.follow(research)
 
 
 def settings(user):
-    from config.catalog import catalog
-    from config.loading import load
+    from ringrift_core.config.loading import load_settings
+    from ringrift_core.config.settings_catalog import all_settings
 
     for profile, keys in (
-        ("local", catalog()),
+        ("local", all_settings()),
         ("production", ("safety.min_memory_gb", "training.trigger_threshold_games")),
         ("demo", ("games",)),
     ):
-        loaded = load(profile=profile).settings
+        loaded = load_settings(profile=profile).settings
         user.observe(f"profile {profile}", None, {key: read_setting(loaded, key) for key in keys})
     for program in (compute_with_settings, override_a_file, read_variables, load_an_invalid_value):
         user.call(program, values=".")
@@ -46,9 +44,9 @@ def settings(user):
 
 def events(user):
     """The declared payload of every event; a short scenario can trigger only a few of them."""
-    from managers.runtime import make_event
+    from managers.events.catalog import EVENTS
 
-    for kind, model in inspect.getmodule(make_event).EVENTS.items():
+    for kind, model in EVENTS.items():
         types = {
             name: "|".join(sorted(choice.get("type", "string") for choice in field.get("anyOf", [field])))
             for name, field in model.model_json_schema()["properties"].items()
@@ -72,32 +70,32 @@ def read_setting(settings, key):
 
 
 def compute_with_settings():
-    from config.loading import load
+    from ringrift_core.config.loading import load_settings
 
-    loaded = load().settings
+    loaded = load_settings().settings
     samples = loaded.training.steps * loaded.training.batch_size
     return samples > 0, loaded.selfplay.sims + 1 > 1, loaded.jobs.memory_gb_max.selfplay / 2 > 0
 
 
 def override_a_file():
-    from config.loading import load, parse_override
+    from ringrift_core.config.loading import load_settings, parse_override
 
     Path("loop.yaml").write_text("games: [square8_2p]\ntraining: {steps: 7, batch_size: 32}\n")
-    loaded = load(Path("loop.yaml"), profile="demo", overrides=dict([parse_override("training.steps=800")]))
+    loaded = load_settings(Path("loop.yaml"), profile="demo", overrides=dict([parse_override("training.steps=800")]))
     return [read_setting(loaded.settings, key) for key in ("games", "training.steps", "training.batch_size")]
 
 
 def read_variables():
-    from config.loading import load
+    from ringrift_core.config.loading import load_settings
 
     os.environ.update({name: text for name, (text, _) in VARIABLES.items()})
-    return {name: read_setting(load().settings, key) for name, (_, key) in VARIABLES.items()}
+    return {name: read_setting(load_settings().settings, key) for name, (_, key) in VARIABLES.items()}
 
 
 def load_an_invalid_value():
-    from config.loading import load
+    from ringrift_core.config.loading import load_settings
 
-    load(overrides={"promotion.random_win_rate": 1.5})
+    load_settings(overrides={"promotion.random_win_rate": 1.5})
 
 
 def play_a_game():
@@ -117,24 +115,25 @@ def play_an_illegal_ply():
 
 def search_a_position():
     import numpy as np
-    from ringrift_core.players.heuristic import HeuristicEvaluator
 
     from ringrift_core.game import GameBatch
-    from ringrift_core.search.gumbel import GumbelSearch, SearchSettings
+    from ringrift_core.players.heuristic_scoring import HeuristicEvaluator
+    from ringrift_core.search.gumbel import GumbelSearch
+    from ringrift_core.search.settings import GumbelSettings
 
     batch, slots = GameBatch.start("hex8_2p", 1), np.zeros(1, np.int64)
-    search = GumbelSearch(batch.board, 2, 1, SearchSettings())
+    search = GumbelSearch(batch.board, 2, 1, GumbelSettings())
     search.begin(slots, batch.states, budgets=np.array([64]), seeds=np.array([12345]), noise=False)
     roots = search.run(HeuristicEvaluator(), slots)
     return int(roots.best[0]), roots.values.shape, [(part.shape, str(part.dtype)) for part in batch.observe()]
 
 
 def compute_statistics():
-    from ringrift_core.evaluation.intervals import clopper_pearson
-    from ringrift_core.evaluation.odds import elo_of_share
-    from ringrift_core.evaluation.sprt import Sprt
+    from ringrift_core.evaluation.confidence_intervals import clopper_pearson
+    from ringrift_core.evaluation.elo_conversion import win_rate_to_elo
+    from ringrift_core.evaluation.gate.sprt import Sprt
 
-    numbers = Sprt(0.5, 0.55, 0.05).llr([10, 20, 30]), elo_of_share(0.6, 2), *clopper_pearson(7, 10)
+    numbers = Sprt(0.5, 0.55, 0.05).llr([10, 20, 30]), win_rate_to_elo(0.6, 2), *clopper_pearson(7, 10)
     return [round(float(number), 4) for number in numbers]
 
 
@@ -149,10 +148,9 @@ def manage_nets():
 
 async def run_a_node():
     """Calls names of `p2p.client` on the thread of a node that the program runs."""
-    from config.loading import load
-    from p2p.orchestrator import running_node
-
     from p2p import client
+    from p2p.node.running import run_embedded_node
+    from ringrift_core.config.loading import load_settings
     from ringrift_core.errors import RingriftError
 
     calls = {
@@ -161,7 +159,7 @@ async def run_a_node():
         "get_daemon_status": lambda: bool(client.get_daemon_manager().get_daemon_status(client.DaemonType.JOB_REAPER)),
     }
     overrides = {"node.data_dir": "inner", "node.node_id": "inner", "node.disable_local_tasks": True}
-    async with running_node(load(overrides=overrides).settings) as node:
+    async with run_embedded_node(load_settings(overrides=overrides).settings) as node:
         results = {"members": list(node.consensus.state.members)}
         for name, call in calls.items():
             try:

@@ -13,14 +13,10 @@ NODE = "--json --data-dir node"
 def run(user):
     with user.node():
         user.follow(routes, bad_requests, published_events, promote_command, commands, python_client)
-        if user.has("0.2.0"):
-            user.follow(dashboard, play, members, rental, backups)
-        if user.has("0.3.0"):
-            user.follow(lessons, moves)
-        if user.has("0.4.0"):
-            user.follow(machine_views, net_transfers, cluster_settings, experiments, upgrade)
-        if user.has("0.5.0"):
-            user.follow(summary)
+        user.follow(dashboard, play, members, rental, backups)
+        user.follow(lessons, moves)
+        user.follow(machine_views, net_transfers, cluster_settings, experiments)
+        user.follow(summary)
     user.follow(without_node)
 
 
@@ -30,28 +26,24 @@ def routes(user):
     user.get("/openapi.json", values="openapi", types=False)
     user.get("/admin/daemons", values="daemons.JOB_REAPER.state")
     user.post("/admin/daemons/JOB_REAPER/restart", values="name")
-    if user.has("0.4.0"):
-        user.get("/admin/scheduling", values="nodes[].next_config")
-        user.post("/admin/jobs/cleanup", values="removed")
-        user.post("/admin/export", HEX8, values="games")
+    user.get("/admin/scheduling", values="nodes[].next_config")
+    user.post("/admin/jobs/cleanup", values="removed")
+    user.post("/admin/export", HEX8, values="games")
     user.post("/admin/halt", {"reason": "the fan is loud"}, values="changed")
     user.get("/health", until=lambda body: body["status"] != "ok", values="status", note="halted")
     user.post("/admin/resume", values="changed")
     user.post("/admin/resume", values="changed", note="again")
     user.post("/admin/sync", {"what": "all"}, values="done files")
-    if user.has("0.2.0"):
-        user.get("/admin/sync")
-        user.get("/session", values="principal")
-    if user.has("0.3.0"):
-        user.get("/health/")
-    if user.has("0.4.0"):
-        user.post("/admin/notify/test", values="deliveries")
-        user.run(f"ringrift-p2p notify test {NODE}")
-        user.run("ringrift-p2p incidents --url $url")
-        user.get("/livez", values="status")
-        user.get("/readyz", values="status")
-        user.run("ringrift-p2p probe --url $url")
-        user.run("ringrift-p2p probe --live --url $url")
+    user.get("/admin/sync")
+    user.get("/session", values="principal")
+    user.get("/health/")
+    user.post("/admin/notify/test", values="deliveries")
+    user.run(f"ringrift-p2p notify test {NODE}")
+    user.run("ringrift-p2p incidents --url $url")
+    user.get("/livez", values="status")
+    user.get("/readyz", values="status")
+    user.run("ringrift-p2p probe --url $url")
+    user.run("ringrift-p2p probe --live --url $url")
 
 
 def bad_requests(user):
@@ -74,15 +66,13 @@ def bad_requests(user):
     user.post("/admin/daemons/JOB_REAPER/none")
     user.post("/events", {"type": "NONE"})
     user.post("/events", {"type": "TRAINING_COMPLETED", "payload": {"unknown": 1}})
-    if user.has("0.2.0"):
-        user.post("/admin/train", HEX8)
-        user.post("/admin/tokens", {"uses": 0})
-        user.post("/admin/jobs/none/cancel")
-        user.post("/admin/nodes/none/drain")
-        user.get("/games/none")
-    if user.has("0.4.0"):
-        user.post("/admin/selfplay", {**HEX8, "node": "none"})
-        user.run(f"ringrift-p2p nodes unretire none {NODE}")
+    user.post("/admin/train", HEX8)
+    user.post("/admin/tokens", {"uses": 0})
+    user.post("/admin/jobs/none/cancel")
+    user.post("/admin/nodes/none/drain")
+    user.get("/games/none")
+    user.post("/admin/selfplay", {**HEX8, "node": "none"})
+    user.run(f"ringrift-p2p nodes unretire none {NODE}")
 
 
 def published_events(user):
@@ -161,14 +151,13 @@ def play(user):
     user.get("/play/$play", values="phase to_move thinking", types=False)
     user.post("/play/$play/hint")
     user.post("/play/$play/save", note="not finished")
-    if user.has("0.3.0"):
-        user.post("/play/$play/takeback")
-        user.post("/play/$play/ply", {"text": "P 0,0 1"}, types=False)
-        user.post("/play/$play/resign", values="winner reason", types=False)
-        user.names["saved"] = user.post("/play/$play/save", values="kind winner")["id"]
-        user.get("/games/$saved", values="winner plies[].text")
-        user.post("/reviews/$saved", until=lambda body: body["progress"] == 1)
-        user.post("/puzzles/$saved", until=lambda body: body["progress"] == 1)
+    user.post("/play/$play/takeback")
+    user.post("/play/$play/ply", {"text": "P 0,0 1"}, types=False)
+    user.post("/play/$play/resign", values="winner reason", types=False)
+    user.names["saved"] = user.post("/play/$play/save", values="kind winner")["id"]
+    user.get("/games/$saved", values="winner plies[].text")
+    user.post("/reviews/$saved", until=lambda body: body["progress"] == 1)
+    user.post("/puzzles/$saved", until=lambda body: body["progress"] == 1)
     user.request("DELETE", "/play/$play", values="ended")
     user.get("/play/$play", note="ended")
     user.get("/games/live")
@@ -241,13 +230,6 @@ def experiments(user):
     for action in ("match expert random --dry-run", "train --set seed=2", "list", "show 1", "cancel 1", "adopt 1",
                    "undo 1"):  # fmt: skip
         user.run(f"ringrift experiment {action} {NODE}")
-
-
-def upgrade(user):
-    user.get("/upgrade", values="finalized")
-    user.post("/admin/upgrade/finalize")
-    user.run(f"ringrift-p2p upgrade status {NODE}")
-    user.run(f"ringrift-p2p upgrade finalize {NODE}")
 
 
 def net_transfers(user):

@@ -10,8 +10,6 @@ GAME = {"game": "hex8_2p"}
 
 
 def run(user):
-    if not user.has("0.3.0"):
-        return
     write_net(user, 1)
     shutil.copy("node/models/net1.pth", "node/models/canonical_hex8_2p.pth")
     Path("tokens").touch(0o600)
@@ -35,8 +33,6 @@ def moves(user):
 
 
 def web_game(user):
-    if not user.has("0.4.0"):
-        return
     counters = {"ringsInHand": 18, "eliminatedRings": 0, "territorySpaces": 0}
     state = {
         "boardType": "square8",
@@ -65,8 +61,7 @@ def operation(user):
     user.post("/move", GAME, token="wrong-token-0123456789", note="wrong token")
     user.post("/move", GAME, headers={"Origin": "http://other.example"}, note="another website")
     user.get("/health", values="healthy workers")
-    if user.has("0.4.0"):
-        user.get("/livez", values="status")
-        user.get("/readyz", values="status")
+    user.get("/livez", values="status")
+    user.get("/readyz", values="status")
     user.get("/openapi.json", values="openapi", types=False)
     user.metrics(token=ADMIN_TOKEN, values="ringrift_serve_workers ringrift_serve_champion_version")

@@ -10,11 +10,8 @@ from hashlib import sha256
 from operator import itemgetter
 from pathlib import Path
 
-from tests.contract import released_clients
-from tests.contract.format_marks import find_unreadable
-from tests.contract.releases import RELEASED
 from tests.contract.scenario.history import HEX8
-from tests.contract.scenario.research import CLUSTER, cluster_research
+from tests.contract.scenario.research import cluster_research
 from tests.contract.user import ADMIN_TOKEN, CLUSTER_TOKEN, IDLE, NODE_OPTIONS, poll
 
 ROLLBACK = "success from_sha256 to_sha256 reason"
@@ -23,84 +20,18 @@ SETTINGS = "--set jobs.lease_seconds=6 --set training.steps=4"
 REQUEST = "request.force request.reason request.model_path"
 
 
-def run(user, finalize=False):
+def run(user):
     with user.node(f"{IDLE} {SETTINGS}") as node:
-        if finalize:
-            user.prepare("ringrift-p2p upgrade finalize --data-dir node")
         user.follow(monitoring, jobs, models, files, access)
         if user.has("0.4.0"):
             user.follow(cluster_settings, experiments, named_nets, curves, cluster_research)
         user.follow(promotions, rollbacks, events, version_numbers)
         if user.has("0.2.0"):
             user.follow(recorded_games, tokens, invited_guest)
-        released_clients.replay(user, json.loads((RELEASED / user.release / "clients.json").read_text()))
         user.observe("SIGTERM", None, {"exit": node.stop()})
     user.follow(stopped_node)
     if user.has("0.4.0"):
         user.follow(backups)
-
-
-def run_unfinalized(user):
-    """Returns the files that would keep the node from going back to its release."""
-    run(user)
-    if user.has("0.3.0"):  # the earlier releases have the same state schema
-        write_into_folder(user)
-    return find_unreadable(Path("node"), user.release)
-
-
-def run_finalized(user):
-    run(user, finalize=True)
-    return find_unreadable(Path("node"), user.release)
-
-
-def write_into_folder(user):
-    """The commands that add matches and nets to a node's folder."""
-    game = "--game square8_2p --data-dir node"  # it has no other nets, so the tournament has one pairing
-    user.prepare(f"ringrift promote --force --model expert-v1 {game}")
-    user.prepare(f"ringrift tournament --agents champion:2 --games 2 --no-baselines {game}")
-    training = "--parent champion --steps 1 --batch 16 --threads 1 --precision fp32 --max-age-hours 0"
-    user.prepare(f"ringrift train {training} --out run --data-dir node")
-    trained = json.loads(user.prepare("ringrift net show run/candidate.pth --json"))
-    assert trained["net_version"] == (2 if user.has("0.4.0") else 1)
-    user.prepare("ringrift promote --force --model run/candidate.pth --data-dir node")
-    if not user.has("0.4.0"):
-        user.prepare("ringrift net new new.pth --net-version 2")
-        for command in ("promote --force --model new.pth", "tournament --agents heuristic:2:search=2"):
-            refused = user.start(f"ringrift {command} --data-dir node")
-            assert refused.wait() == 2
-            assert "upgrade finalize" in refused.read("stderr")
-
-
-def capture_clients(user):
-    """Calls whose responses the clients of a release parse with a model. Only the recorder runs this."""
-    with user.node(), released_clients.capture(user.port) as exchanges:
-        user.prepare("ringrift-p2p status --url $url")
-        user.prepare("ringrift loop --status --data-dir node")
-        for command in ("jobs", "nodes", "models", "voters", "events", "config"):
-            user.prepare(f"ringrift-p2p {command} --url $url")
-        for expression in (
-            "PromotionController().last_evaluation",
-            "RollbackManager().should_rollback('hex8_2p')",
-            "RollbackManager().get_rollback_history('hex8_2p', 10)",
-            "RollbackManager().set_baseline('hex8_2p', {'elo': 1.0})",
-            "RollbackManager().rollback_model('hex8_2p', reason='by a released client')",
-            "get_daemon_manager().get_daemon_status(DaemonType.JOB_REAPER)",
-            "get_daemon_manager().start(DaemonType.JOB_REAPER)",
-            "get_health_check_orchestrator().check_node_health('one')",
-            "check_model_availability('canonical_hex8_2p.pth')",
-            "get_router().get_recent_events(100)",
-            "emit_training_started('hex8_2p')",
-            "sync('all')",
-            "PromotionController().force('models/net9.pth', 'hex8', 2, 'by a released client')",
-        ):
-            user.call(expression)
-        if user.has("0.4.0"):
-            for command in ("config history", "upgrade status", "curves"):
-                user.prepare(f"ringrift-p2p {command} --url $url")
-            for method in ("experiments.list()", "experiments.get(1)"):
-                user.call(f"{CLUSTER}.{method}")
-    assert not any(step["raises"] for step in user.observations.values()), user.observations
-    return exchanges
 
 
 def observe_champion(user, note):
@@ -259,7 +190,7 @@ def events(user):
 
 
 def version_numbers(user):
-    """Number 2 is net 3 in the node's registry, and net 2 by the number that the net carries."""
+    """Net 3 is the second in the node's registry, but a version is the number that a net carries."""
     values = "from_version to_version from_sha256 to_sha256 reason"
     listed = user.get("/admin/rollback", until=lambda body: len(body["rollbacks"]) > 1)["rollbacks"]
     user.observe("the release's rollback in /admin/rollback", listed[-1], values=values, types=False)

@@ -21,16 +21,14 @@ def games(user):
     user.run("ringrift old-names scripts/master_loop.py --json")
     user.run("ringrift --version")
     user.run("ringrift-p2p --version")
-    if user.has("0.3.0"):
-        user.run("ringrift learn", stdin="quit\n")
+    user.run("ringrift learn", stdin="quit\n")
 
 
 def nets(user):
     user.run("ringrift net new net.pth --board-type hex8 --num-players 2 --seed 2")
     user.run("ringrift net show net.pth --json", values="config_key arch weights version")
-    if user.has("0.3.0"):
-        user.run("ringrift net export net.safetensors --from net.pth")
-        user.run("ringrift net export net.txt --from net.pth")
+    user.run("ringrift net export net.safetensors --from net.pth")
+    user.run("ringrift net export net.txt --from net.pth")
 
 
 def learning(user):

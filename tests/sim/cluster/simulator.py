@@ -34,7 +34,7 @@ from managers.deciders.scheduling.queue_populator import QueuePopulator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.training_groups import decide_helper_jobs
-from managers.pipeline import PASS_S, ROLLBACK_S
+from managers.learning_loop import PASS_S, ROLLBACK_S
 from managers.runtime.condition import Condition
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState, CommandResult, TransitionKind, is_large_cluster

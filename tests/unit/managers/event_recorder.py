@@ -4,6 +4,7 @@ from managers.events.base import Event
 from managers.events.transition_events import derive_events
 from managers.state import commands as asked
 from managers.state.cluster_state import CommandResult, TransitionKind
+from managers.state.migrations.earlier_formats import EarlierState
 from managers.state.records.jobs import SoloTrainingTime
 from managers.state.records.learners import SelfplayCount
 from managers.state.records.tasks import GauntletOptions
@@ -68,6 +69,7 @@ def regression(drop_elo: float | None, trigger: str = "auto_elo") -> asked.RollB
 def everything() -> EventRecorder:
     """A cluster to which everything has happened."""
     cluster = EventRecorder()
+    cluster.state = EarlierState()  # the first command migrates it
     cluster.join()
     cluster.do(asked.TakeRole(role="LEADER", node="n1", session=1, lease_s=30))
     cluster.do(asked.SetVoters(voters=("n1",)))

@@ -50,5 +50,6 @@ def test_a_ledger_must_be_about_as_new_as_the_renters_lease_and_know_its_machine
     cluster.join()
     cluster.do(TakeRole(role=RENTER, node=cluster.node, session=1, lease_s=LEASE_S))
     cluster.invite(guest)
+    cluster.state = cluster.state.model_copy(update={"last_rental_at": None})  # as in a migrated state
     assert is_ledger_complete(cluster.state, ledger) is is_complete
     assert (not describe_missing(cluster.state, (), ledger)) is is_complete

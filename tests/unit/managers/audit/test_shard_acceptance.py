@@ -47,8 +47,6 @@ def test_an_ended_job_covers_later_games_only_for_the_node_that_may_be_continuin
 def test_a_shard_must_have_the_search_that_the_settings_give_its_job():
     cluster, scheduler = StateBuilder("guest"), scheduler_of(selfplay={"search_version": 2, "target_weight": 25})
     cluster.train_net(digest(1))
-    unfinalized = cluster.state.model_copy(update={"form": "ringrift.state/1"})
-    assert "search_version" not in scheduler.build_task(unfinalized, GAME).model_dump_json()
     job = cluster.enqueue(scheduler.build_task(cluster.state, GAME))
     spec = build_job_spec(cluster.state.jobs.active[job], NodeFolder(Path("data")), cores=1, seed=1)
     record = selfplay_settings(spec, by_net=True).to_record()

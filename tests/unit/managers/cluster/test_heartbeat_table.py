@@ -59,12 +59,11 @@ def test_members_that_left_are_forgotten_and_the_number_is_bounded(monkeypatch: 
     ("told", "why"),
     [
         (report(), ""),
-        (report(protocol=0), "speaks protocol 0"),
         (report(rules="f" * 64), "plays by other rules (ffffffffffff"),
         (report(unfit="disk: 1 GB free"), "disk: 1 GB free"),
     ],
 )
-def test_older_protocols_other_rules_and_short_machines_get_no_jobs(told: NodeReport, why: str):
+def test_other_rules_and_short_machines_get_no_jobs(told: NodeReport, why: str):
     cluster, seen = members(Join(node="a", session=1, cores=1)), HeartbeatTable()
     seen.heard("a", told, NOW)
     found = seen.unfit(cluster.state)

@@ -172,10 +172,8 @@ def test_the_summary_names_unfit_members_with_their_reasons_and_is_reused_for_a_
     membership = node.membership
     membership._leadership = FakeLeadership()
     membership.record_heartbeat("b", report(unfit="full").model_copy(update={"unfit_reason": "DiskPressure"}), 10.0)
-    for outdated in ("c", "stranger"):
-        membership.schemas.record(cluster.state, outdated, 1, 10.0)
     summary = membership.leader_summary(cluster.state, 10.0)
-    assert (set(summary.unfit), summary.unfit_reasons) == ({"a", "b", "c"}, {"b": "DiskPressure"})
+    assert (set(summary.unfit), summary.unfit_reasons) == ({"a", "b"}, {"b": "DiskPressure"})
     assert membership.nodes_snapshot(cluster.state, 10.0).unfit_reasons == summary.unfit_reasons
 
     cluster.do(RemoveMember(node="b"))

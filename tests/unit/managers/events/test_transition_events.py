@@ -13,11 +13,9 @@ from tests.support.builders.cluster_state import (
     GAME,
     START,
     canary,
-    canary_outcome,
     digest,
     gauntlet_outcome,
     promotion,
-    rating,
     selfplay,
     selfplay_outcome,
     training,
@@ -188,10 +186,10 @@ def test_a_gauntlet_that_was_passed(cluster: EventRecorder):
     cluster.add_champion(A)
     job = cluster.add_candidate(B)
     fence = cluster.start_job(job)
-    told = dict(cluster.told(asked.Complete(job=job, fence=fence, outcome=gauntlet_outcome(ratings=(rating(B),)))))
-    assert list(told) == ["WORK_COMPLETED", "EVALUATION_COMPLETED", "ELO_UPDATED"]
+    told = dict(cluster.told(asked.Complete(job=job, fence=fence, outcome=gauntlet_outcome())))
+    assert list(told) == ["WORK_COMPLETED", "EVALUATION_COMPLETED"]
     assert told["EVALUATION_COMPLETED"] == {
-        "config_key": GAME, "model_sha256": B, "job_id": job, "games_played": 40, "passed": True, "elo": 1300.5,
+        "config_key": GAME, "model_sha256": B, "job_id": job, "games_played": 40, "passed": True,
         "win_rate": 0.75, "vs_heuristic_rate": 0.75, "opponent_results": {f"heuristic {digest(0xABC)[:8]}": 0.75},
     }  # fmt: skip
 
@@ -223,23 +221,6 @@ def test_each_opponent_of_a_gauntlet_has_its_rate_and_anchors_are_not_taken_for_
     rates = [payload[f"vs_{who}_rate"] for who in ("random", "heuristic", "previous")]
     assert (rates, payload["games_played"]) == ([0.9, 0.8, 0.7], 160)
     assert len(payload["opponent_results"]) == 4  # type: ignore[arg-type]
-
-
-def test_ratings_are_told_of_nets_that_are_known_when_they_move(cluster: EventRecorder):
-    cluster.add_champion(A)
-
-    def rated(*ratings: AgentRating) -> list[tuple[str, dict[str, object]]]:
-        job = cluster.enqueue(canary(A))
-        outcome = canary_outcome().model_copy(update={"ratings": ratings})
-        return cluster.told(asked.Complete(job=job, fence=cluster.lease(job), outcome=outcome))[1:]
-
-    first = AgentRating(sha256=A, sims=64, elo=1300, margin=20)
-    stranger = first.model_copy(update={"sha256": digest(0xABC)})
-    about = {"config_key": GAME, "model_id": A}
-    assert rated(stranger, first) == [("ELO_UPDATED", {**about, "new_elo": 1300})]
-    assert rated(first) == []
-    moved = first.model_copy(update={"elo": 1310.0})
-    assert rated(moved) == [("ELO_UPDATED", {**about, "new_elo": 1310, "previous_elo": 1300})]
 
 
 def test_a_failed_attempt_says_how_often_it_is_still_tried(cluster: EventRecorder):

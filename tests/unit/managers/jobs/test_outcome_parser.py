@@ -32,7 +32,6 @@ ROW = {
     "opponent": "heuristic", "sha256": HEURISTIC, "games": 40, "wins": 36, "share": 0.9, "low": 0.8, "high": 1.0,
     "outcome": "passed", "blocks": [0, 4, 16], "llr": 3.1, "name": "heuristic-v1",
 }  # fmt: skip
-RATING = {"sha256": A, "sims": 64, "elo": 1300.0, "margin": 20.0, "link": "measured", "games": 100, "name": "net v1"}
 TASKS: dict[str, Task] = {
     "selfplay": selfplay(),
     "training": training(),
@@ -46,8 +45,8 @@ DONE: dict[str, dict[str, Any]] = {
         "version": 2, "samples_total": 100, "rows": 50, "evaluations": 7, "steps": 3,
         "validation": {"policy": 1.5}, "path": "x",
     },
-    "gauntlet": {"result": "0" * 16, "verdict": "passed", "reason": "well", "rows": [ROW], "ratings": [RATING]},
-    "canary": {"blocks": [{"opponent": B, "wins": [0, 1, 2], "match": "0" * 16, "games": 6}], "ratings": [RATING]},
+    "gauntlet": {"result": "0" * 16, "verdict": "passed", "reason": "well", "rows": [ROW]},
+    "canary": {"blocks": [{"opponent": B, "wins": [0, 1, 2], "match": "0" * 16, "games": 6}]},
 }  # fmt: skip
 
 
@@ -70,11 +69,10 @@ def test_a_training_names_its_candidate():
     )  # fmt: skip
 
 
-def test_a_gauntlet_has_its_rows_with_blocks_and_its_ratings():
+def test_a_gauntlet_has_its_rows_with_blocks():
     found = outcome("gauntlet")
     assert isinstance(found, GauntletOutcome)
     assert (found.verdict, found.rows[0].blocks, found.rows[0].share) == ("passed", (0, 4, 16), 0.9)
-    assert [(rating.sha256, rating.elo) for rating in found.ratings] == [(A, 1300.0)]
 
 
 def test_a_canary_has_its_blocks():
@@ -100,7 +98,6 @@ def test_a_canary_has_its_blocks():
         ("gauntlet", {"rows": [3]}),
         ("gauntlet", {"verdict": "promoted"}),
         ("gauntlet", {"result": "../../etc/passwd"}),
-        ("gauntlet", {"ratings": [RATING | {"elo": float("nan")}]}),
         ("canary", {"blocks": []}),
         ("canary", {"blocks": [{"opponent": B, "wins": [], "match": "0" * 16}]}),
         ("canary", {"blocks": [{"opponent": B, "wins": [5], "match": "0" * 16}]}),

@@ -197,7 +197,7 @@ def test_a_person_promotes_what_passes_also_without_auto_promote():
 
 def test_the_games_asked_for_are_the_least_of_the_gauntlet():
     desk, _ = asked(lambda desk: desk.evaluate(A, 77))
-    (job,) = desk.consensus.state.jobs.finished.values()
+    (job,) = desk.consensus.state.jobs.finished_for_game(GAME, "gauntlet")
     assert job.task.kind == "gauntlet"
     assert (job.task.form.games, job.task.form.asked, job.priority) == (77, True, 90)
 
@@ -213,7 +213,7 @@ def test_a_net_that_has_passed_already_is_promoted_without_another_gauntlet():
     desk, result = asked(ask, auto_promote=False)
     assert result.promoted
     assert set(result.win_rates) == {"random", "heuristic"}
-    assert len(desk.consensus.state.jobs.finished) == 1
+    assert len(list(desk.consensus.state.jobs.finished_for_game(GAME, "gauntlet"))) == 1
 
 
 def test_a_gauntlet_that_the_net_waits_for_is_waited_for_and_not_queued_twice():
@@ -222,7 +222,7 @@ def test_a_gauntlet_that_the_net_waits_for_is_waited_for_and_not_queued_twice():
 
     desk, results = asked(ask)
     assert [result.promoted for result in results] == [True, True]
-    assert len(desk.consensus.state.jobs.finished) == 1
+    assert len(list(desk.consensus.state.jobs.finished_for_game(GAME, "gauntlet"))) == 1
 
 
 def test_the_champion_itself_is_refused():
@@ -369,10 +369,10 @@ def test_last_evaluation_is_the_latest_verdict_whoever_asked_for_it():
 
 def test_a_plan_is_the_gauntlet_that_would_be_queued():
     desk, _ = asked(lambda desk: desk.evaluate(C, 60), champions=(A, B))
-    (job,) = desk.consensus.state.jobs.finished.values()
+    (job,) = desk.consensus.state.jobs.finished_for_game(GAME, "gauntlet")
     world = GauntletState()
     world.force_promote(A, B)
-    plan = plan_gauntlet(world.learner(), desk.settings, 60, desk.consensus.state.common_search_version)
+    plan = plan_gauntlet(world.learner(), desk.settings, 60, desk.consensus.state.search_version)
     assert build_dry_run_job(plan, C, 1).task.model_copy(update={"seed": 0}) == job.task.model_copy(update={"seed": 0})
 
 

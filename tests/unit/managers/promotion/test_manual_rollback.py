@@ -109,15 +109,6 @@ def test_a_number_means_the_same_net_on_every_node_and_page(tmp_path, nets):
     assert found[0][1:] == (1, nets[0].sha256)
 
 
-def test_a_number_that_no_net_has_in_the_state_keeps_its_meaning_in_the_registry_of_the_node(tmp_path, nets):
-    def back_to_2(rollback: ManualRollback) -> Awaitable[object]:
-        return rollback.rollback_model(GAME, to_version=2, reason="an old script")
-
-    assert asked(tmp_path / "a", nets, back_to_2, versions=(0, 0, 0)).to_sha256 == nets[1].sha256
-    with pytest.raises(RulesError, match="2 nets of hex8_2p have version 2"):  # it is also the champion's number
-        asked(tmp_path / "b", nets, back_to_2, versions=(0, 1, 2))
-
-
 def test_a_version_that_two_former_champions_have_is_refused_with_their_digests(tmp_path, nets):
     one, two, _ = (net.sha256 for net in nets)
     with pytest.raises(RulesError, match="2 nets of hex8_2p have version 2") as refusal:

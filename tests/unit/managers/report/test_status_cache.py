@@ -106,7 +106,6 @@ async def test_the_leader_reports_the_problems_of_members(tmp_path, monkeypatch)
         await board.cache.refresh()
         assert board.cache.known_nodes().health[RENTAL_1] == "degraded: low disk"
         assert board.cache.health().nodes[0].startswith("b: silent")
-        assert not board.cache.status.can_finalize
 
 
 @threadless

@@ -4,12 +4,10 @@ import ast
 from pathlib import Path
 from string import Formatter
 
-from managers.state.versioned_codec import decode_result
-
 import managers.state
 from managers.state.cluster_state import CommandResult
 from managers.state.commands import Cancel, Drain
-from managers.state.reason_messages import JOB_CAUSES, REFUSALS, describe_job_end_reason
+from managers.state.reason_messages import JOB_CAUSES, REFUSALS, describe_job_end_reason, with_refusal_text
 from managers.state.records.jobs import JobEndCause
 from managers.state.refusals import CommandRefusal, RefusalCode
 from tests.support.builders.cluster_state import StateBuilder
@@ -43,7 +41,7 @@ def test_rewording_does_not_change_the_snapshot(monkeypatch):
 def test_an_unexpected_refusal_from_a_voter_is_still_shown():
     unknown = CommandResult(accepted=False, seq=1, reason="some other sentence")
     incomplete = CommandResult(accepted=False, seq=1, refusal=CommandRefusal.from_code(RefusalCode.UNKNOWN_JOB))
-    assert [decode_result(result).reason for result in (unknown, incomplete)] == [unknown.reason, "unknown job ?"]
+    assert [with_refusal_text(result).reason for result in (unknown, incomplete)] == [unknown.reason, "unknown job ?"]
 
 
 def test_a_cause_is_worded_but_what_a_person_wrote_is_not():

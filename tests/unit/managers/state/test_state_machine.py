@@ -56,9 +56,7 @@ BODY = asked.ReportSelfplayCount(game=GAME, node="n1", count=SelfplayCount(games
 COMMAND = encode(CommandEnvelope(client="a", sequence=1, at=5.0, body=BODY))
 # the fields of these that the records of a full state leave as they are, and why
 NEVER_OTHER = {
-    # only upgraded clusters have these (reducers/test_membership.py)
-    *(("ClusterState", name) for name in ("unconfirmed_rentals", "schema1_members", "schema1_roles")),
-    ("Learner", "search_gain"),  # likewise (test_search_version.py)
+    ("Learner", "search_gain"),  # only migrated states have it
     ("ClusterState", "form"),  # there is one
     ("CommandResult", "transitions"),  # happened once, are not kept
     ("CommandResult", "reason"),  # the state stores the code
@@ -258,7 +256,7 @@ def test_the_round_trip_saw_every_field(full: ClusterState):
 
 
 def test_a_new_state_knows_nobody_and_nothing():
-    assert MACHINE.initial() == ClusterState(form="ringrift.state/1")
+    assert MACHINE.initial() == ClusterState()
     assert MACHINE.load(MACHINE.dump(MACHINE.initial())) == MACHINE.initial()
     assert MACHINE.initial().seq == 0
 
@@ -280,7 +278,7 @@ def test_a_cut_dump_is_a_storage_error(full: ClusterState):
 
 
 def test_a_dump_of_another_form_is_a_storage_error():
-    with pytest.raises(StorageError, match=r"ringrift\.state/99"):
+    with pytest.raises(StorageError, match="state schema 99"):
         MACHINE.load(b'{"form": "ringrift.state/99"}')
 
 

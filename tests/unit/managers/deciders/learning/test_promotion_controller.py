@@ -264,15 +264,13 @@ def test_a_gauntlet_that_a_person_waits_for_is_not_given_up_for_a_newer_candidat
     assert sum(body.kind == "cancel" for body in bodies) == cancelled
 
 
-def test_a_first_gauntlet_of_an_earlier_release_promotes_nothing_and_is_marked_for_a_replay():
+def test_a_first_gauntlet_without_ablations_promotes_nothing_and_is_marked_for_a_replay():
     world = GauntletState()
     stem = world.examined(A)
     world.stored[stem] = world.stored[stem].model_copy(update={"rows": world.stored[stem].rows[:2]})
     controller = PromotionController(LiveSettings(settings()), world.read)
     assert "the search without a net" in why(controller.decide(world.state, world.now))
     assert controller.outdated == {stem}
-    unfinalized = world.state.model_copy(update={"form": "ringrift.state/2"})
-    assert controller.decide(unfinalized, world.now).commands
 
 
 @pytest.mark.parametrize(("parent", "current"), [(C, B), (None, A)])

@@ -148,7 +148,7 @@ def test_the_learning_rate_follows_the_age_of_the_net_and_the_batch(samples, new
     assert (run.batch.value, run.learning_rate.value) == (batch, pytest.approx(rate))
 
 
-@pytest.mark.parametrize("training", [{"learning_rate": 0.002}, {"steps": 10}, {"size": "micro"}, {"net_version": 1}])
+@pytest.mark.parametrize("training", [{"learning_rate": 0.002}, {"steps": 10}, {"size": "micro"}])
 def test_the_rate_of_a_young_net_is_not_raised_beside_written_settings(training):
     assert plan(YOUNG, 30_000, training=training).learning_rate.value == 0.001
 

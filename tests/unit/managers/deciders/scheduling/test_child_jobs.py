@@ -122,7 +122,7 @@ def test_a_helper_that_has_waited_long_does_not_hold_up_other_jobs():
     assert cluster.job(other).node == "b"
 
 
-@pytest.mark.parametrize("ending", ["complete", "fail", "cancel", "release", "expire", "second net"])
+@pytest.mark.parametrize("ending", ["complete", "fail", "cancel", "release", "expire"])
 @pytest.mark.parametrize("unfit", [{}, {"b": "silent"}])
 def test_helpers_end_in_the_command_that_ends_their_run(ending, unfit):
     cluster = SharedRun("ab")
@@ -134,12 +134,11 @@ def test_helpers_end_in_the_command_that_ends_their_run(ending, unfit):
         "cancel": Cancel(job=run.id, reason=""),
         "release": RequeueJob(job=run.id, fence=run.fence, reason=""),
         "expire": ExpireLeases(node="a", session=1),
-        "second net": cluster.pace("micro"),
     }
     cluster.do(bodies[ending])
     assert cluster.job(helper.id).status == "cancelled"
     assert "not a training run" in cluster.expect_refusal(Enqueue(task=helper.task, priority=1))
-    assert [job.task.training.size for job in cluster.decide()] == ["micro"] * (ending == "second net")
+    assert not cluster.decide()
 
 
 @pytest.mark.parametrize("fault", ["fail", "expire", "drain"])
@@ -179,10 +178,8 @@ def test_a_halted_cluster_queues_no_helper():
     assert cluster.decide() == ()
 
 
-def test_a_run_reports_one_pace_for_each_net():
+def test_a_run_reports_one_pace():
     cluster = SharedRun()
-    cluster.expect_refusal(cluster.pace("huge"))
-    cluster.do(cluster.pace("micro"))
     for size in ("nano", "micro"):
         cluster.expect_refusal(cluster.pace(size))
 

@@ -245,7 +245,8 @@ def test_cores_do_not_idle_for_want_of_memory_beside_the_selfplay_that_fills_the
 
 def failed(cluster: StateBuilder, name: str, node: str, reason: str = "not enough memory; choose fewer slots") -> None:
     """An attempt of a job as its node tells of it, under the name of a client that only this attempt has."""
-    body = Fail(job=name, fence=cluster.start_job(name, node), reason=reason, retry_after_s=5)
+    cause = "out_of_memory" if "memory" in reason else None
+    body = Fail(job=name, fence=cluster.start_job(name, node), reason=reason, retry_after_s=5, cause=cause)
     command = CommandEnvelope(client=f"{node}/1/jobs/{name}/{cluster.state.seq}", sequence=1, at=cluster.now, body=body)
     cluster.state, result = StateMachine().apply(cluster.state, encode(command))
     assert result.accepted

@@ -115,7 +115,7 @@ def test_a_net_that_a_person_brought_does_not_change_how_many_games_the_first_ru
     cluster.do(AddNet(game=GAME, sha256=A, size_bytes=1, version=1, parent=None))
     assert cluster.learner().current is None
     decider = coordinator(selfplay={"bootstrap_games": 60})
-    assert decider.games_needed_and_new(cluster.learner()) == (60, 0)
+    assert decider.wait_reason(cluster.state, GAME, cluster.now).message == "0 of 60 new games"
     cluster.count_games(60)
     assert asked(cluster, decider) == [GAME]
 
@@ -160,7 +160,7 @@ def test_no_run_is_queued_while_the_games_are_too_old(cluster: StateBuilder, hou
         assert asked(cluster, decider) == [GAME]
 
 
-def test_a_queued_run_has_no_age_limit_that_a_node_of_an_earlier_release_would_apply(cluster: StateBuilder):
+def test_a_queued_run_has_no_age_limit(cluster: StateBuilder):
     cluster.count_games(200)
     assert run_of(cluster, coordinator(max_age_hours=48))[1].max_age_hours == 0
 
@@ -361,4 +361,4 @@ def test_skipped_gauntlets_are_not_queued_with_their_runs():
 
 def test_a_threshold_in_samples_assumes_typical_games_until_there_are_any():
     planner = TrainingCoordinator(build_settings(training={"trigger_threshold_samples": 100 * SAMPLES_PER_GAME}))
-    assert planner.games_needed_and_new(make_learner(make_net())) == (100, 0)
+    assert planner.wait_reason(make_state(make_learner(make_net())), GAME, 0.0).message == "0 of 100 new games"

@@ -189,13 +189,11 @@ def test_a_run_goes_where_it_gets_most_gpus_and_prefers_them_in_one_machine(gpus
     assert lan.job(run).node in hosts
 
 
-def test_a_wrong_network_and_a_pending_upgrade_are_reported():
+def test_a_wrong_network_is_reported():
     lan = Lan(PAIR, trusted_network="10.9.0.0/16")
     assert not lan.findings()
     lan.advance(REPORT_S + 1)
     assert "fewer than two of your own machines" in lan.findings()
-    (finding,) = undersized_group_conditions(StateBuilder("a").state, lan.settings, lan.now)
-    assert "train alone" in finding.message
 
 
 def test_only_an_own_machine_reports_an_address_and_only_its_own():

@@ -64,7 +64,7 @@ def test_a_run_is_credited_with_at_most_the_steps_of_its_task():
 
 
 def test_a_rebuilt_history_has_evenly_spaced_runs_with_their_strongest_search_rating(monkeypatch):
-    monkeypatch.setattr(run_history, "RUNS_MAX", 4)
+    monkeypatch.setattr("managers.state.migrations.old_ratings.RUNS_MAX", 4)
     ratings = (rating(digest(1)), rating(digest(1)).model_copy(update={"sims": None, "elo": 1.0}))
     gauntlet = finished_run(0).model_copy(update={"outcome": gauntlet_outcome(ratings=ratings)})
     history = rebuild_history([finished_run(9, OTHER_GAME), *map(finished_run, range(1, 5)), gauntlet], GAME)

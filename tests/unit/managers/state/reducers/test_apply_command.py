@@ -36,7 +36,7 @@ def cluster() -> StateBuilder:
 
 def test_every_kind_of_command_has_a_reducer():
     union, _ = get_args(asked.CommandPayload)
-    assert set(get_args(union)) == set(reducer._REDUCERS)
+    assert set(get_args(union)) == set(reducer.REDUCERS)
 
 
 def test_every_accepted_command_has_the_next_seq(cluster: StateBuilder):
@@ -107,16 +107,6 @@ def test_of_too_many_clients_the_one_that_was_silent_longest_is_forgotten(
 # ---- versions ----
 
 
-@pytest.mark.parametrize("version", [0, 99, -1, 10**9])
-def test_a_command_of_an_unknown_version_changes_nothing_at_all(cluster: StateBuilder, version):
-    command = cluster.command(HALT, "a", 1)
-    result = cluster.send(command.model_copy(update={"version": version}))
-    assert not result.accepted
-    assert f"version {version}" in result.reason
-    assert cluster.state == ClusterState()
-    assert cluster.send(command).accepted
-
-
 # ---- time ----
 
 
@@ -156,7 +146,7 @@ def test_a_fault_in_a_reducer_is_a_refusal_that_is_logged_and_changes_nothing(
         reducer._halt(change, body)
         raise ZeroDivisionError
 
-    monkeypatch.setitem(as_dict(reducer._REDUCERS), asked.HaltAll, broken)
+    monkeypatch.setitem(as_dict(reducer.REDUCERS), asked.HaltAll, broken)
     with caplog.at_level(logging.ERROR):
         assert "internal error" in cluster.expect_refusal(HALT)
     (record,) = caplog.records

@@ -5,7 +5,6 @@ import pytest
 from managers.deciders.audit.trust import is_guest_audited_later
 from managers.state.commands import (
     CommandEnvelope,
-    HaltAll,
     InitClusterId,
     Invite,
     Join,
@@ -76,16 +75,6 @@ def test_origins_outlive_membership_and_an_unknown_node_is_trusted_least():
     assert state.guest_origins(GAME) == {NodeTrustOrigin.RENTED, NodeTrustOrigin.INVITED}
     assert state.origin("stranger") is NodeTrustOrigin.INVITED
     assert not is_guest_audited_later(state, "stranger", NodeTrustOrigin.INVITED)
-
-
-@pytest.mark.parametrize("has_rented", [False, True])
-def test_a_guest_of_release_0_2_is_invited_in_a_cluster_that_does_not_rent(has_rented):
-    cluster = start_cluster(1, rents=has_rented)
-    cluster.join(OTHER_GUEST, session=SESSION)
-    cluster.do(HaltAll(by="owner", reason="two days pass"), after_s=2 * 86_400)
-    assert cluster.state.members[OTHER_GUEST].origin is NodeTrustOrigin.INVITED
-    cluster.do(TakeRole(role=RENTER, node="owner", session=1, lease_s=400.0))
-    assert cluster.state.members[OTHER_GUEST].origin is NodeTrustOrigin.INVITED
 
 
 def test_members_invitations_and_view_tokens_never_share_a_name():

@@ -5,7 +5,6 @@ from collections.abc import Awaitable, Callable
 from types import SimpleNamespace
 
 import pytest
-from pydantic import ValidationError
 
 from managers.cluster.hardware_reports import OWN_VERSIONS, GpuReport, MachineReport, NodeGpus
 from managers.cluster.heartbeat_table import NodeReport, ReportedRunningJob
@@ -36,7 +35,6 @@ from tests.support.nodes.scripted_parts import call_later, run_services
 from tests.support.system.threadless_loop import loop_time, threadless
 from tests.support.system.virtual_time import run_virtual
 from tests.support.system.waiting import DEADLINE_S
-from tests.unit.p2p.membership.liveness.released_heartbeats import ReleasedReport
 
 GPU = GpuReport(
     index=0,
@@ -63,9 +61,6 @@ class Cluster:
         self.asked: list[tuple[str, NodeReport]] = []
         self.heard: list[tuple[str, LeaderSummary | None]] = []
         self.down = self.refuses = self.calm = False
-        self.released: set[str] = set()  # leaders of the released version
-        self.without_gauges: set[str] = set()  # leaders that read all but these
-        self.extended: set[str] = set()  # leaders that read conditions
         self.refused = 0
         self.sequence = 0
         self.wall = WALL + 3.25
@@ -91,22 +86,9 @@ class Cluster:
         if self.slips and b'"gpus"' in body:
             self.slips -= 1
             raise CallRefusedError(node, 400, OUT_OF_BOUNDS, "gpus.devices.memory_bytes is beyond", {})
-        if node in self.released:
-            try:
-                ReleasedReport.model_validate_json(body)
-            except ValidationError:
-                self.refused += 1
-                raise CallRefusedError(node, 400, "bad_request", "the request body has invalid fields", {}) from None
         self.asked.append((node, NodeReport.model_validate_json(body)))
         await asyncio.sleep(0.5)
-        is_new = node not in self.released | self.without_gauges
-        return (
-            HeartbeatResponse(
-                epoch=1, wall=self.wall, known=True, reads_gauges=is_new, reads_extended=node in self.extended
-            )
-            .model_dump_json()
-            .encode()
-        )
+        return HeartbeatResponse(epoch=1, wall=self.wall, known=True).model_dump_json().encode()
 
 
 def leads(node: str, term: int) -> TakeRole:

@@ -1,0 +1,120 @@
+import json
+import os
+import shutil
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+from managers.log.disk import DiskFolder
+from managers.log.durable_log import DurableLog
+from managers.log.log_format import HEADER
+from managers.machine.format_versions import check_and_record_versions
+from managers.machine.node_folder import NodeFolder
+from managers.state.commands import ChangeSettings
+from managers.state.migrations.earlier_formats import EarlierState
+from managers.state.records.experiments import Experiment, ExperimentPlan
+from managers.state.records.jobs import JobStatus
+from managers.state.records.tasks import RivalTrainingTask, TrialDesign, TrialPlayer
+from managers.state.state_machine import SchemaTooNewError, StateMachine
+from ringrift_core.registry.rollback_history import read_history
+from tests.support.builders.cluster_state import GAME, StateBuilder, training
+from tests.support.system.archives import unpack
+
+RELEASED = Path(__file__).parents[3] / "released"
+
+
+def migrate(state):
+    return StateMachine().migrate(EarlierState(**dict(state) | {"form": "ringrift.state/2"}))
+
+
+def read_files(folder):
+    return {path.relative_to(folder): path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+
+
+@pytest.fixture
+def old_folder(tmp_path):
+    """Its rollback history has the numbers of the registry: from 4 to 3, for the generations 5 and 4."""
+    unpack(RELEASED / "0.2.0" / "data.tar.xz", tmp_path)
+    return tmp_path / "node"
+
+
+def test_a_waiting_rival_job_is_cancelled_and_its_run_stays():
+    cluster = StateBuilder()
+    cluster.join()
+    run = cluster.enqueue(training())
+    rival = cluster.enqueue(RivalTrainingTask(run=run, training=training(), node="n1"))
+    jobs = migrate(cluster.state).jobs
+    assert (list(jobs.active), jobs.finished[rival].status) == ([run], JobStatus.CANCELLED)
+
+
+def test_a_retired_setting_leaves_the_values_and_the_history():
+    cluster = StateBuilder()
+    cluster.do(ChangeSettings(expected=0, values={"training.net_version": 1, "seed": 3}, by="a", source="seed"))
+    settings = migrate(cluster.state).settings
+    assert (settings.values, list(settings.origins), settings.history[0].after) == ({"seed": 3}, ["seed"], {"seed": 3})
+
+
+def test_an_old_experiment_keeps_its_expert():
+    players = (TrialPlayer(built_in="expert"), TrialPlayer(built_in="heuristic"))
+    design = TrialDesign(game=GAME, players=players, trials=1, blocks=1, seed=1)
+    experiment = Experiment.model_construct(plan=ExperimentPlan.model_construct(design=design))
+    state = migrate(StateBuilder().state.model_copy(update={"experiments": {1: experiment}}))
+    assert [player.built_in for player in state.experiments[1].plan.design.players] == ["expert-v2", "heuristic"]
+
+
+def test_the_state_of_a_later_release_is_refused():
+    with pytest.raises(SchemaTooNewError, match="upgrade RingRift"):
+        StateMachine().load(b'{"form":"ringrift.state/99"}')
+
+
+def test_a_folder_is_migrated_once_and_keeps_a_copy_of_its_old_state(old_folder):
+    log = read_files(old_folder / "raft")
+    history = Path("data/rollback_history.json")
+    for _ in range(2):
+        check_and_record_versions(NodeFolder(old_folder))
+
+    (copy,) = old_folder.glob("before-upgrade-*")
+    assert read_files(copy / "raft") == log
+    assert [(it.from_version, it.to_version) for it in read_history(copy / history)] == [(4, 3)]
+    assert [(it.from_version, it.to_version) for it in read_history(old_folder / history)] == [(5, 4)]
+
+
+def test_an_older_release_cannot_open_a_migrated_folder_or_its_log(old_folder):
+    check_and_record_versions(NodeFolder(old_folder))
+    log = DurableLog(DiskFolder(old_folder / "raft"))
+    log.recover()
+    log.close()
+    assert json.loads((old_folder / "data/formats.json").read_text())["versions"]["data/formats.json"] == 2
+    assert HEADER.unpack_from(max(old_folder.glob("raft/log-*")).read_bytes())[1] == 5
+
+
+def test_a_new_folder_gets_no_copy(tmp_path):
+    (tmp_path / "data").mkdir()
+    check_and_record_versions(NodeFolder(tmp_path))
+    assert [path.name for path in tmp_path.iterdir()] == ["data"]
+
+
+def test_a_crash_at_any_write_is_made_up_for_by_the_next_start(old_folder, tmp_path, monkeypatch):
+    log = read_files(old_folder / "raft")
+    syncs = []
+
+    def crash_when_due(_descriptor):
+        if not syncs:
+            raise KeyboardInterrupt
+        syncs.pop()
+
+    for allowed in range(100):
+        folder = shutil.copytree(old_folder, tmp_path / str(allowed), ignore=shutil.ignore_patterns("shards", "jobs"))
+        syncs[:] = range(allowed)
+        monkeypatch.setattr(os, "fsync", crash_when_due)
+        with suppress(KeyboardInterrupt):
+            check_and_record_versions(NodeFolder(folder))
+        monkeypatch.setattr(os, "fsync", lambda _descriptor: None)
+        check_and_record_versions(NodeFolder(folder))
+
+        assert read_files(folder / "raft") == read_files(min(folder.glob("before-upgrade-*")) / "raft") == log
+        assert read_history(folder / "data/rollback_history.json")[0].from_version == 5
+        if syncs:
+            return
+    pytest.fail("the migration never got to its end")
