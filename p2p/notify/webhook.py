@@ -12,6 +12,7 @@ import aiohttp
 from managers.runtime.redaction import redact_text
 from p2p.notify.schemas import WebhookDeliveryResult
 from p2p.transport.client.errors import describe_connect_error
+from p2p.transport.client.internet_proxy import find_proxy
 from p2p.transport.tls.contexts import create_client_context
 
 TIMEOUT_S = 10.0
@@ -36,7 +37,9 @@ class Webhook:
             tls = await asyncio.to_thread(create_client_context) if self._url.lower().startswith("https") else True
             async with (
                 aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=TIMEOUT_S)) as session,
-                session.post(self._url, json=payload, allow_redirects=False, ssl=tls) as response,
+                session.post(
+                    self._url, json=payload, allow_redirects=False, ssl=tls, proxy=find_proxy(self._url)
+                ) as response,
             ):
                 delivered = response.status in SUCCESS
                 detail = f"responded with status {response.status}"

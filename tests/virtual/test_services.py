@@ -139,7 +139,7 @@ def test_a_champion_is_adapted_to_a_related_game_distilled_and_compared(cluster)
     cluster.wait(local.folder.distilled(GAME).exists)
 
 
-@exercises("SHARED_RUNS", "RUN_HELPER", "RUN_COPIES", "RIVAL_TRAINING", "TRUSTED_NETWORK")
+@exercises("SHARED_RUNS", "RUN_HELPER", "RUN_COPIES", "TRUSTED_NETWORK")
 def test_a_long_run_is_copied_and_gets_a_helper(cluster):
     cluster.settings += (*LEARNS, "training.machines=2", "training.trusted_network=127.0.0.0/8")
     cluster.jobs.faults["training"] = "hang"
@@ -333,10 +333,9 @@ def start_rented_guests(cluster, count):
     return [cluster.nodes[name] for name in names]
 
 
-@exercises("GUEST_REPLICATION", "AUDITS", "AUDIT_POLICY")
+@exercises("GUEST_REPLICATION", "AUDITS")
 def test_the_games_of_guests_are_copied_to_each_other_and_audited(cluster):
     guest, _ = start_rented_guests(cluster, 2)
-    cluster.wait(lambda: guest.exchange.policy._leader_choice, 20)
     cluster.scheduler.timer_slack_s = 3.0
     cluster.wait(lambda: any(guest.local.folder.fetched_shards(GAME).glob("*.npz")))
     cluster.jobs.lies[guest.local.name].add(Lie.RULES)

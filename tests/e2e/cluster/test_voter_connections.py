@@ -9,7 +9,6 @@ from functools import partial
 
 import pytest
 
-from p2p.consensus.process import secure_channel
 from p2p.consensus.process import voter_connections as module
 from p2p.consensus.process.pipe_messages import RaftPeer
 from p2p.consensus.process.secure_channel import LocalIdentity
@@ -24,7 +23,6 @@ SOON = ConnectionTiming(
     handshake_s=1.0,
     idle_s=WAIT_S,
     keep_alive_s=0.1,
-    keep_alive_old_s=0.1,
     pause_min_s=0.02,
     pause_max_s=0.1,
     larger_waits_s=0.0,
@@ -37,8 +35,7 @@ class Told:
     def __init__(self) -> None:
         self.heard: list[tuple[str, object]] = []
 
-    def on_connected(self, peer: str, version: int) -> None:
-        assert version == secure_channel.VERSIONS[1]
+    def on_connected(self, peer: str) -> None:
         assert self.last(peer) in {None, "-"}, "connected twice"
         self.heard.append((peer, "+"))
 

@@ -61,7 +61,7 @@ def signalled(job: "subprocess.Popen[str]", after: str, wait_s: float, number: s
 
 def outcome(done: dict[str, Any]) -> Any:
     rows = [{name: value for name, value in row.items() if name != "match"} for row in done["rows"]]
-    return done["verdict"], done["reason"], rows, done["ratings"]
+    return done["verdict"], done["reason"], rows
 
 
 def games_of(folder: Path) -> dict[tuple[str, str], Any]:

@@ -226,18 +226,7 @@ class PlainCluster(PlainExperiments):
         if isinstance(outcome, CanaryOutcome) and task["model"] == champion(learner):
             learner["seen"] += [{**plain(it), "at": self.now, "node": job["node"]} for it in outcome.blocks]
             learner["seen"] = learner["seen"][-LEAST["blocks"] :]
-        if isinstance(outcome, GauntletOutcome | CanaryOutcome) and outcome.ratings:
-            self.rate(learner, [plain(it) for it in outcome.ratings], task.get("search", 1))
         return None
-
-    def rate(self, learner: Plain, ratings: list[Plain], search: int) -> None:
-        if search > learner.get("rated_search", 1):
-            learner["rated_search"] = search
-            old, new = (find_elo(table, champion(learner)) for table in (learner["ratings"], ratings))
-            if None not in {old, new} and old != new:
-                learner["search_gain"] = new - old
-        if search == learner.get("rated_search", 1):
-            learner.update(ratings=ratings, rated_at=self.now)
 
     def search_field(self) -> Plain:
         return {"search": 2}
@@ -470,7 +459,7 @@ class PlainCluster(PlainExperiments):
         for job in self.finished.values():
             if job["task"].get("candidate") == net and job["outcome"] and job["outcome"]["result"] == evidence:
                 search = {"search": 2} if "search" in job["task"] else {}
-        elo = find_elo(learner["ratings"], net) if search.get("search") == learner.get("rated_search") else None
+        elo = None  # only migrated states have ratings on the old scale
         reign = {"sha256": net, "seq": self.seq, "at": self.now, "kind": kind, "evidence": evidence, "elo": elo}
         tally(learner, f"promotion.{kind}" if kind != "rollback" else None)
         learner["reigns"] = [*learner["reigns"], {**reign, **search, "replaced": champion(learner)}][-LEAST["reigns"] :]
@@ -537,10 +526,6 @@ def blank(game: str) -> Plain:
         "canaries": 0, "canary_at": None, "rollbacks": [], "held": "", "ratings": [], "rated_at": None,
         "tally": {},
     }  # fmt: skip
-
-
-def find_elo(ratings: list[Plain], net: str | None) -> float | None:
-    return next((rating["elo"] for rating in ratings if rating["sha256"] == net), None)
 
 
 def tally(learner: Plain, name: str | None) -> None:

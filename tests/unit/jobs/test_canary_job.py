@@ -55,7 +55,6 @@ def test_blocks_are_those_of_the_stored_matches(tmp_path, game, games):
         counts = [block["wins"].count(won) for won in range(players + 1)]
         assert (counts, len(block["wins"])) == (match.blocks_by_wins(), games // players)
         assert datetime.fromisoformat(block["ended_at"]) == match.created_at
-    assert len(done["ratings"]) == 3
 
 
 def test_the_report_makes_observations(tmp_path):

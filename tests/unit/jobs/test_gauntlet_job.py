@@ -10,7 +10,6 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from itertools import count
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any, NamedTuple
 
 import pytest
@@ -18,7 +17,6 @@ import pytest
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.gate import gauntlet
 from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet
-from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.evaluation.gate.thresholds import GateThresholds
 from ringrift_core.evaluation.gate.verification import check_gauntlet, check_match
 from ringrift_core.evaluation.matches import runner as match
@@ -170,23 +168,12 @@ def test_without_a_champion_or_a_wish_there_is_no_first_look(tmp_path, short):
         assert {report["event"] for report in reports} == {"progress", "done"}
 
 
-def test_ratings_are_those_of_the_folder(straight):
-    asked, reports, _ = straight
-    ratings = reports[-1]["ratings"]
-    assert {row["sha256"] for row in ratings} >= {HEURISTIC_V1_DIGEST, UNIFORM_DIGEST}
-    games = {(row["sha256"], row["sims"]): row["games"] for row in ratings}
-    assert games[HEURISTIC_V1_DIGEST, 0] == sum(len(it.games) for it in read_rated_matches(asked.out))
-    assert [row["elo"] for row in ratings] == sorted((row["elo"] for row in ratings), reverse=True)
-    assert {"se", "margin", "link"} <= set(ratings[0])
-
-
-def test_a_damaged_match_in_the_folder_costs_its_own_games_only(tmp_path):
+def test_a_damaged_match_in_the_folder_does_not_fail_the_job(tmp_path):
     asked = quick(tmp_path)
     asked.out.mkdir()
     (asked.out / f"{'0' * 16}.json").write_text("{}")
     done = play(asked)[-1]
     assert done["event"] == "done"
-    assert {row["sha256"] for row in done["ratings"]} >= {row["sha256"] for row in done["rows"]}
 
 
 # ---- stopped and killed ----
@@ -368,7 +355,6 @@ def test_a_new_search_version_is_recorded(tmp_path):
     done = play(spec(tmp_path, **small, search=2))[-1]
     result = read_gauntlet(out / "gauntlets" / f"{done['result']}.json")
     assert (result.form, result.candidate.search, result.book.name) == ("ringrift.gauntlet/2", 2, "hex8_2p v2")
-    assert [rating["sha256"] for rating in done["ratings"]].count(UNIFORM_DIGEST) == 1
     for stored in read_rated_matches(out):
         check_match(stored)
 
@@ -378,7 +364,6 @@ def test_a_new_search_version_is_recorded(tmp_path):
     [
         ({"search": 2}, ["no_solver", "no_net"]),
         ({"search": 1}, ["no_net"]),
-        ({"search": 2, "no_net_baseline": False}, []),
         ({"search": 2, "champion": "random"}, ["champion"]),
     ],
 )
@@ -391,29 +376,6 @@ def test_a_first_candidate_plays_the_ablations_in_every_game(tmp_path, key, chan
     if roles:
         last = opponents[-1].agent.identity
         assert (last.sha256, last.sims, last.search) == (UNIFORM_DIGEST, 64, asked.search)
-
-
-@pytest.mark.parametrize(
-    ("store_ablations", "passes", "stored_rows"),
-    [(True, (True, False), [2]), (False, (True, True), [1]), (False, (True, False), []), (False, (False,), [1])],
-)
-def test_leaving_out_the_ablations_never_turns_a_failure_into_a_pass(
-    tmp_path, monkeypatch, store_ablations, passes, stored_rows
-):
-    written = []
-
-    def write(_folder, result):
-        written.append(len(result.rows))
-        return Path("name.json")
-
-    monkeypatch.setattr(job, "write_gauntlet", write)
-    monkeypatch.setattr(job, "record_stem", lambda _: "name")
-    monkeypatch.setattr(job, "oldest_format", lambda *_: "old")
-    outcomes = zip((OpponentRole.RANDOM, OpponentRole.NO_NET), passes, strict=False)
-    rows = tuple(SimpleNamespace(opponent=role, passes=passed) for role, passed in outcomes)
-    result = job.GauntletResult.model_construct(rows=rows, candidate=None)
-    assert job.store_result(spec(tmp_path, store_ablations=store_ablations), result) == "name"
-    assert written == stored_rows
 
 
 def test_used_parts_are_counted_and_refused_ones_reported(tmp_path, monkeypatch):

@@ -37,13 +37,12 @@ def test_a_node_plays_every_game_that_has_nets_and_keeps_the_results(cli, played
     cli("tournament --data-dir .")
     results = NodeFolder(tmp_path).results
     assert played.keys() == {results(GAME), results(OTHER_GAME)}
-    assert (played[results(GAME)].nets, played[results(GAME)].needs_format_1) == (("hex.pth",), False)
+    assert played[results(GAME)].nets == ("hex.pth",)
 
 
-def test_named_players_are_resolved_in_the_cluster_whose_format_the_matches_keep(cli, node, played, tmp_path):
-    node.train(GAME, nets=[model_row(A, name="mine")], cluster_id="abc", schema_version=1)
+def test_named_players_are_resolved_in_the_cluster(cli, node, played, tmp_path):
+    node.train(GAME, nets=[model_row(A, name="mine")], cluster_id="abc")
     file = write_file(NodeFolder(tmp_path).net(A))
     cli(f"tournament --data-dir . --game {GAME} --agents mine:8,greedy")
     (arguments,) = played.values()
     assert (arguments.agents, arguments.nets) == ("", (f"{file}:8", "greedy", "hex.pth"))
-    assert arguments.needs_format_1

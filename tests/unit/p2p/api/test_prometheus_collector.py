@@ -101,7 +101,7 @@ def test_every_documented_name_is_there_with_its_type_and_labels():
     rate_champion(loop)
     sight = StatusInputs(
         loop.state, SETTINGS, loop.now, (GAME,), services=(SERVICE,), resources=RESOURCES, games_per_h={GAME: 1.0},
-        gpu_efficiency=MeteredFleet().run(1)[-1], can_finalize=True,
+        gpu_efficiency=MeteredFleet().run(1)[-1],
         duties=(DutyStatus(name="counting", state="ok", last_success_at=loop.now, deadline_s=300),),
     )  # fmt: skip
     families = list(

@@ -33,7 +33,7 @@ VIEWERS = (
     "/curves/hex8_2p", "/curves/hex8_2p/csv", "/curves/hex8_2p/tensorboard",
     "/usage", "/nodes/n/usage", "/jobs/17/log-tails",
     "/games/1", "/costs", "/summary", f"/models/{'a' * 64}/gate", f"/models/{'a' * 64}/lineage",
-    f"/models/{'a' * 64}/against/{'b' * 64}", "/curves", "/lessons", "/upgrade",
+    f"/models/{'a' * 64}/against/{'b' * 64}", "/curves", "/lessons",
 )  # fmt: skip
 READERS = ("/config", "/nodes/n/log", "/play/players", "/play/1", "/players", f"/champions/{'a' * 64}")
 PLAYERS = (
@@ -53,7 +53,7 @@ ADMINS = (
     "/admin/promote", "/admin/distribute-model", "/admin/rollback", "/admin/halt", "/admin/resume", "/admin/sync",
     "/admin/daemons/sync/restart", "/events", "/admin/rollback/hex8_2p/baseline", "/admin/tokens",
     "/admin/nodes/n/drain", "/admin/nodes/n/pause", "/admin/nodes/n/resume", "/admin/nodes/n/remove",
-    "/admin/jobs/17/cancel", "/admin/train", "/admin/budget", "/admin/upgrade/finalize",
+    "/admin/jobs/17/cancel", "/admin/train", "/admin/budget",
     "/admin/selfplay", "/admin/jobs/cleanup", "/admin/export",
 )  # fmt: skip
 FETCHERS = ("/manifest", f"/blobs/{'a' * 64}", f"/blobs/{'a' * 64}/chunks")
@@ -71,7 +71,6 @@ PATHS = (
     | {
         ("GET", "/cluster/standing"): {V, W},
         ("GET", "/cluster/digests"): {V, W},
-        ("GET", "/cluster/schema"): {V, W},
         ("POST", "/cluster/reach"): {A, V, W, O},
     }
     | {("GET", path): {V, W} for path in ("/cluster/relay", "/cluster/relay/n")}
@@ -82,11 +81,11 @@ PATHS = (
     | {route: {A, V, W, O} for route in (("POST", "/models/1/fetch"), ("GET", "/models/1/file"))}
     | {("POST", "/cluster/notifications"): {V, W}}
     | {("POST", f"/cluster/games/{'a' * 64}"): {V, W}, ("POST", "/cluster/shards"): {V, W}}
-    | {("GET", f"/cluster/{what}"): {V, W} for what in ("shards", "traffic", "spending", "audit-policy")}
+    | {("GET", f"/cluster/{what}"): {V, W} for what in ("shards", "traffic", "spending")}
     | {("POST", f"/cluster/{what}"): {V, W} for what in ("handover", "audits", "log-tails/17", "rental-check")}
     | {(method, "/cluster/runs/training-1"): {V, W} for method in ("GET", "POST")}
     | {("GET", "/cluster/runs/training-1/group"): {V, W}}
-    | {("POST", f"/cluster/runs/training-1/{what}"): {V, W} for what in ("helpers", "rounds", "team")}
+    | {("POST", "/cluster/runs/training-1/rounds"): {V, W}}
     | {("POST", f"/blobs/{'a' * 64}/parent"): {V, W}, ("GET", "/cluster/rental"): {V, W}}
     | {("GET", "/cluster/rental-deadline"): {V, W}}
 )

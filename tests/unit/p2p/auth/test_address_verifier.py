@@ -116,8 +116,7 @@ def test_a_node_that_restarts_is_found_at_once_where_it_was():
     assert world.call("b:1") == [True]
 
 
-@pytest.mark.parametrize("release", ["this", "0.1.0"])
-def test_a_stranger_gets_nothing_but_the_question_and_the_member_its_call(release: str):
+def test_a_stranger_gets_nothing_but_the_question_and_the_member_its_call():
     async def test() -> None:
         mesh, seen = InProcessMesh(), list[tuple[str, str | None]]()
         mesh.join("a", "b", GUEST)
@@ -131,9 +130,7 @@ def test_a_stranger_gets_nothing_but_the_question_and_the_member_its_call(releas
 
         app, dialling = web.Application(), KeyProofClient()
         app.router.add_route("*", "/{path:.*}", stranger)
-        known = {} if release == "0.1.0" else reachability_handlers(
-            node_key("b"), DialBackService(dialling, lambda _: (), lambda: 0.0)
-        )  # fmt: skip
+        known = reachability_handlers(node_key("b"), DialBackService(dialling, lambda _: (), lambda: 0.0))
         proofs = AddressVerifier(partial(is_member_at_address, dialling), mesh, lambda: 0.0, Random(1))
         caller = CallerIdentity("a", lambda: CLUSTER, node_key("a"), lambda: 0, lambda: WALL)
         async with TestServer(app) as server, mesh.serving("b", {"GET /jobs": jobs, **known}):

@@ -22,7 +22,7 @@ from p2p.exchange.peer_manifests import MISMATCHES_MAX, ManifestLimits, PeerMani
 from p2p.transport.client.signed_calls import CallError
 from ringrift_core.blob_digest import CHUNK_BYTES, BlobRef
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, A
-from tests.support.nodes.exchange_node import INVITED, INVITED_2, RENTED, fake_file, fake_shard
+from tests.support.nodes.exchange_node import RENTED, fake_file, fake_shard
 
 
 def ref(number: int, at: int | None = None) -> FileRef:
@@ -296,16 +296,14 @@ def test_the_lists_of_the_latest_silent_nodes_are_kept_until_they_return(build_n
         assert node.files.peers.files_on_silent_nodes({"b", "c"}).keys() == kept
 
 
-def test_files_are_found_by_kind_and_game_and_only_own_nodes_may_report_withdrawals(build_node, caplog):
+def test_files_are_found_by_kind_and_game(build_node, caplog):
     node = build_node("a", "b", RENTED)
     shard = fake_shard(1)
-    for name, withdrawn in [("b", INVITED), (RENTED, INVITED_2)]:
+    for name in ("b", RENTED):
         node.peers[name].hold(fake_file("net", b"net"), fake_shard(1, game=OTHER_GAME), shard)
-        node.peers[name].manifest_fields = {"withdrawn": {withdrawn: {"at": 1, "why": "false games"}}}
     peers = node.files.peers
     node.run(peers.refresh())
     assert peers.holders_by_digest("shard", GAME, among={"b"}) == {shard.sha256: [("b", shard.ref)]}
     assert peers.find_by_digest_prefix("shard", GAME, "") == (shard.ref, ("b", RENTED))
     assert peers.find_by_digest_prefix("net", GAME, shard.ref.stem) is None
-    assert node.files.guest_withdrawal_times() == {INVITED: 1}
     assert not caplog.messages

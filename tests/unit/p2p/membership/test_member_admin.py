@@ -203,10 +203,6 @@ def test_a_node_that_cannot_be_told_is_paused_at_its_own_machine():
     leader.refusal = "down"
     with pytest.raises(RequestError, match="run this on that machine: ringrift nodes pause b"):
         do(leader.orders.pause("b", None))
-    leader.refusal = "not_found"
-    with pytest.raises(RequestError, match="earlier version, which cannot pause: drain it"):
-        do(leader.orders.pause("b", None))
-    assert do(leader.orders.resume("b")).done
 
 
 def test_a_guest_is_removed_with_its_games_also_after_it_has_left():

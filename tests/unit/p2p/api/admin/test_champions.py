@@ -9,7 +9,7 @@ from p2p.api.admin.champions import distribute_champion_handlers, promote_rollba
 from p2p.api.leader_forwarder import FORWARDED_BY
 from p2p.api.schemas.requests import DEFAULT_REASON
 from ringrift_core.registry import RollbackThresholds
-from tests.support.builders.cluster_state import GAME, A, B, C, StateBuilder
+from tests.support.builders.cluster_state import GAME, A, B, C
 from tests.support.nodes.direct_calls import DirectClient, FakeLeader
 from tests.support.system.threadless_loop import threadless
 
@@ -55,8 +55,6 @@ async def test_a_strategy_is_stored_once_and_a_failure_to_store_it_is_reported(n
     node.refusal = "no quorum"
     assert "no quorum" not in await client.error(DISTRIBUTE, body, 409)
     assert "no quorum" in await client.error(DISTRIBUTE, body | {"strategy": "hybrid"}, 409)
-    node.loop = StateBuilder()
-    assert "selecting a sync strategy" in await client.error(DISTRIBUTE, body, 409)
 
 
 @threadless

@@ -45,8 +45,6 @@ def test_the_champions_file_is_where_it_should_be(tmp_path: Path, nets: list[Sav
 
 def test_a_strategy_is_stored_once_and_only_for_an_accepted_request(tmp_path: Path, nets: list[SavedNet]):
     async def ask(client: Client, pipeline: Pipeline) -> None:
-        status, body = await post(client, PATH, {"model_path": CANONICAL, "strategy": "auto"})
-        assert (status, body["error"]["code"]) == (409, "not_finalized")
         _, body = await post(client, PATH, {"model_path": CANONICAL, "strategy": "BROADCAST"})
         learner = pipeline.consensus.state.learner(GAME)
         assert body["strategy"] == "broadcast"

@@ -10,7 +10,7 @@ from p2p.api.admin.experiments import ExperimentsApi, _choose_variant_to_adopt
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry.model_files import file_sha256
-from tests.support.builders.cluster_state import GAME, KEY, A, StateBuilder
+from tests.support.builders.cluster_state import GAME, KEY, A
 from tests.support.nodes.direct_calls import DirectClient, FakeLeader
 from tests.support.system.threadless_loop import threadless
 
@@ -60,8 +60,6 @@ async def test_invalid_requests_are_explained(node, client):
     assert "give either" in await client.error(START)
     for name in ("7", "latest"):
         assert "unknown experiment" in await client.error(f"GET /experiments/{name}", status=404)
-    node.loop = StateBuilder()
-    assert "an experiment" in await client.error(START, status=409)
 
 
 @threadless

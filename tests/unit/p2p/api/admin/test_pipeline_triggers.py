@@ -21,7 +21,7 @@ from p2p.api.admin.pipeline_triggers import (
 from p2p.api.server import build_route_defs
 from p2p.transport.server.error_responses import error_middleware
 from ringrift_core.config.schema import Settings
-from tests.support.builders.cluster_state import GAME, OTHER_GAME, StateBuilder, training
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, training
 from tests.support.builders.settings import build_settings
 from tests.support.nodes.direct_calls import DirectClient, FakeLeader
 from tests.support.nodes.lone_node import build_facade
@@ -103,8 +103,6 @@ async def test_selfplay_that_cannot_run_is_refused_with_the_reason(leader, clien
     assert "unknown node" in await client.error(route, HEX8 | {"node": "stranger"}, 404)
     assert "its disk is full" in await client.error(route, HEX8 | {"node": "peer"}, 409)
     assert await client.error(route, HEX8, 409) == "the queue is full"
-    leader.loop = StateBuilder()
-    assert "on a chosen node" in await client.error(route, HEX8, 409)
 
 
 @threadless

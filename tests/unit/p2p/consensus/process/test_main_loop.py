@@ -149,7 +149,7 @@ def test_effects_go_where_they_belong_in_their_order():
         LEADS,
         ProposalFailed(1, "no", maybe=False),
     ]
-    assert it.links.told == [("enforce_min_schema", 2), ("send", "b", b"frame")]
+    assert it.links.told == [("send", "b", b"frame")]
 
 
 def test_what_the_control_process_says_is_done():
@@ -204,9 +204,9 @@ def test_a_frame_that_is_no_message_ends_its_connection_and_nothing_else():
 
 def test_connections_are_told_to_the_voter_and_to_the_control_process():
     it = Parts()
-    it.shell.on_connected("b", 2)
+    it.shell.on_connected("b")
     it.shell.on_disconnected("c")
-    assert it.raft.done == [("on_connected", "b", False), ("on_disconnected", "c")]
+    assert it.raft.done == [("on_connected", "b"), ("on_disconnected", "c")]
     assert it.pipe.said == [RaftProcessHeartbeat(("b",)), RaftProcessHeartbeat(("b",))]
 
 
@@ -214,8 +214,8 @@ def test_a_control_process_that_does_not_read_is_told_nothing_more_and_then_ever
     it = Parts()
     it.pipe.unread_bytes = main_loop.UNREAD_BYTES_MAX + 1
     assert it.tick(PayloadsCommitted(1, (b"1",)), LEADS, SendToPeer("b", b"frame")) == []
-    assert it.links.told == [("enforce_min_schema", 2), ("send", "b", b"frame")]
-    it.shell.on_connected("c", 2)
+    assert it.links.told == [("send", "b", b"frame")]
+    it.shell.on_connected("c")
     assert it.pipe.said == []  # no signs of life pile up either
     it.pipe.unread_bytes = 1
     assert it.tick(PayloadsCommitted(2, (b"2",))) == []

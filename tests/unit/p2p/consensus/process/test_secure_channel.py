@@ -191,25 +191,12 @@ def test_another_voter_than_the_one_dialled_is_refused():
         run_handshake(dialing_channel(to="voter-c", keys=keys), accepting_channel())
 
 
-def test_versions_that_do_not_meet_are_refused_and_named(monkeypatch):
+@pytest.mark.parametrize("version", [5, module.PROTOCOL_VERSION + 1])
+def test_a_voter_of_another_release_is_refused(monkeypatch, version):
     new = accepting_channel()
-    monkeypatch.setattr(module, "VERSIONS", (6, 7))
-    with pytest.raises(
-        ChannelError, match="supports protocol versions 6 to 7, this node 1 to 5; update both to the same release"
-    ):
+    monkeypatch.setattr(module, "PROTOCOL_VERSION", version)
+    with pytest.raises(ChannelError, match="install the newer release"):
         run_handshake(dialing_channel(), new)
-
-
-def test_the_newest_version_that_both_speak_is_taken_and_cannot_be_talked_down(monkeypatch):
-    monkeypatch.setattr(module, "VERSIONS", (1, 4))
-    one, other = dialing_channel(), accepting_channel()
-    run_handshake(one, other)
-    assert (one.version, other.version) == (4, 4)
-    one, other = dialing_channel(), accepting_channel()
-    lower = encode_hello(replace(decode_hello(one.start_handshake()[LENGTH.size :]), newest=1))
-    reply = other.receive(LENGTH.pack(len(lower)) + lower).reply
-    with pytest.raises(ChannelError):
-        one.receive(reply)
 
 
 def test_a_hello_sent_back_is_refused():

@@ -30,7 +30,7 @@ class Voter:
     def know(self, peer, *, dials):
         self.links.set_peers([RaftPeer(peer, (f"{peer}:1",) if dials else (), KEYS[peer])])
 
-    def on_connected(self, _peer, _version):
+    def on_connected(self, _peer):
         self.events.append("connected")
 
     def on_disconnected(self, _peer):

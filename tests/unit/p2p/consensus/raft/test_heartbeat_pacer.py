@@ -27,10 +27,10 @@ def cycle(beats: HeartbeatPacer, now: float, message: AppendEntries = BEAT, sile
     return got
 
 
-def connected(old: str = "") -> HeartbeatPacer:
+def connected() -> HeartbeatPacer:
     beats = HeartbeatPacer(0.35)
     for peer in "bcd":
-        beats.add_follower(peer, is_old=peer == old)
+        beats.add_follower(peer)
     assert cycle(beats, 0.0) == ["b", "c", "d"]
     return beats
 

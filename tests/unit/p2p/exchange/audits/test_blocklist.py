@@ -8,7 +8,6 @@ from managers.machine.node_folder import NodeFolder
 from managers.state.commands import Drain
 from p2p.exchange.audits.blocklist import DRAIN_S, GuestGameBlocklist
 from p2p.exchange.audits.withdrawal_file import read_withdrawals
-from p2p.exchange.manifests import GuestWithdrawal
 from ringrift_core.errors import StorageError
 from tests.support.builders.cluster_state import START
 from tests.support.nodes.exchange_node import INVITED, RENTED, write_file
@@ -64,14 +63,11 @@ def test_a_withdrawal_survives_a_restart_without_a_quorum_and_is_replicated_once
     assert node.files.audit_failures == {}
 
 
-@pytest.mark.parametrize("name", [RENTED])
-def test_guests_do_not_replicate_withdrawals(build_node, name):
-    node = build_node(name, GUEST)
+def test_guests_do_not_replicate_withdrawals(build_node):
+    node = build_node(RENTED, GUEST)
     before = node.state
     node.withdraw(GUEST)
     assert node.state is before
-    node.files.withdrawn.merge({INVITED: GuestWithdrawal(at=1, why="reported")})
-    assert INVITED not in node.files.withdrawn
 
 
 def test_only_a_member_that_works_long_after_its_withdrawal_counts_as_restored(build_node):

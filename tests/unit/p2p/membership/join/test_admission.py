@@ -101,8 +101,6 @@ def test_other_rules_are_let_in_and_told():
 @pytest.mark.parametrize(
     ("form", "code", "words"),
     [
-        (lambda it: it.wish(record(protocol=0)), "protocol_too_old", "update the node"),
-        (lambda it: it.wish(record(protocol=PROTOCOL + 1)), "protocol_too_new", "update the cluster first"),
         (lambda it: it.wish(record(node="v", session=2)), "other_key", "--node-id"),
         (
             lambda it: it.wish(record(cores=1 << 60)),

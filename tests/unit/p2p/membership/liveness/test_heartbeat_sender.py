@@ -338,18 +338,6 @@ def test_a_shorter_lease_does_not_wait_for_the_end_of_the_old_interval():
     run(test)
 
 
-def test_conditions_go_only_to_a_leader_that_has_said_that_it_reads_them():
-    async def test(cluster: Cluster, heartbeat: HeartbeatSender) -> None:
-        cluster.extended = {"v"}
-        for term, leader in enumerate("vu", 1):
-            await cluster.do(leads(leader, term))
-            await heartbeat.send()
-            await heartbeat.send()
-        assert [len(report.conditions) for _, report in cluster.asked] == [0, 1, 0, 0]
-
-    run(test)
-
-
 class IdleWorker(StateBuilder):
     """A worker that has a lease of 400 s, and its leader, which takes a second to respond."""
 

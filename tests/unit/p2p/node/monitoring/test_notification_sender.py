@@ -15,7 +15,6 @@ from tests.support.builders.cluster_state import StateBuilder
 from tests.support.builders.statuses import NOW, champion_status, game_status
 
 GUEST = "guest.00aabbcc"
-OLD_RELEASE = CallRefusedError("peer", 404, "not_found", "no such route", {})
 
 
 class SendingNode(StateBuilder):
@@ -90,8 +89,6 @@ def test_only_promotions_and_ratings_since_the_start_are_announced(champion, top
         ({}, {"a", "b"}, ["champion"]),
         ({"a": CallError("a", "no connection")}, {"b"}, ["champion"]),
         ({"a": CallRefusedError("a", 503, "busy", "busy", {})}, {"b"}, ["champion"]),
-        ({"b": OLD_RELEASE}, {"a", "own"}, ["champion"]),
-        ({"a": OLD_RELEASE}, {"b", "own"}, []),
     ],
 )
 def test_receivers_are_left_to_higher_ranked_nodes_that_respond(errors, served, topics):
