@@ -1,5 +1,6 @@
 """Builds the ClusterView from the replicated state and the renting node's own observations. Pure."""
 
+import re
 from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import takewhile
@@ -20,6 +21,9 @@ from managers.state.records.learners import Learner, NetStatus
 from managers.state.records.members import Member
 from ringrift_core.config.schema import Settings
 from ringrift_core.players.ladder import EXPERT_ELOS
+
+# The frames of a traceback would fill a one-line message.
+TRACEBACK_FRAMES = re.compile(r"Traceback \(most recent call last\):.*\s(?=[\w.]+(?:Error|Exception): )", re.DOTALL)
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,7 +108,7 @@ def measure_progress(state: ClusterState, settings: Settings, game: str) -> Game
             continue
         is_played_elsewhere = kind == "selfplay" and state.now - learner.total_data.newest_at < FIRST_GAME_S
         if not is_played_elsewhere:
-            failure = f"{game} {kind} jobs are failing: {streak.reason}"
+            failure = f"{game} {kind} jobs are failing: {TRACEBACK_FRAMES.sub('', streak.reason)}"
             return replace(progress, failed_at=streak.ended_at, failure=failure)
     return progress
 

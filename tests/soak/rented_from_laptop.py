@@ -120,6 +120,10 @@ class LaptopRun:
         await self.wait_for("the tunnels are back", lambda: self._count_opened_tunnels() >= opened)
         return time.monotonic() - healed_at
 
+    def _has_passed_proof(self):
+        ledger = self.ledger
+        return ledger is not None and "vast" in ledger.proofs and ledger.proofs["vast"].has_passed
+
     def _read_link_counters(self):
         return Path(f"/proc/{self.process.pid}/net/dev").read_text().partition("lan:")[2].split()
 
@@ -128,13 +132,13 @@ class LaptopRun:
 
     async def run(self, *, is_short):
         await self.owner.until(lambda _costs: True)
+        await self.wait_for("the proof has passed", self._has_passed_proof)  # it replaces a machine
         await self.wait_for("two machines are working", lambda: len(self.working) == 2)
         await self.wait_for("games are being played", lambda: "selfplay" in self.working.values())
         played_before = sum(self.cloud.count_played())
         reconnect_s = await self.change_network(0 if is_short else CUT_S)
         played_during_cut = sum(self.cloud.count_played()) - played_before
         if not is_short:
-            await self.wait_for("the proof has passed", lambda: self.ledger.proofs["vast"].has_passed)
             await self.wait_for("there is a champion", lambda: self.game["champion"])
         link = self._read_link_counters()
         seconds = time.monotonic() - self.began
