@@ -12,7 +12,7 @@ from contextlib import suppress
 
 from managers.rental.cost_report import BudgetChangeRequest, CostReport, explain_rental_end
 from managers.rental.limits import MINUTE_S, shutdown_reserve_s
-from managers.rental.plan_edits import close_rental
+from managers.rental.plan_edits import close_rental, end_own_machines
 from managers.runtime.every import wait_for_tick
 from managers.state.printable_line import one_line
 from p2p.node.display import NodeDisplay
@@ -156,7 +156,7 @@ async def _destroy_now(renting: RentalService) -> None:
         async with asyncio.timeout(DESTROY_NOW_S):
             while any(rental.is_still_billed for rental in renting.ledger.rentals.values()):
                 with suppress(RingriftError):  # each request makes the renter list and destroy machines at once
-                    await renting.set_budget(BudgetChangeRequest(end_all=True))
+                    await renting.change_ledger(end_own_machines)
                 await wait_for_tick(LEAVING_POLL_S)
 
 

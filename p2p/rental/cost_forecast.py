@@ -41,7 +41,6 @@ MACHINE_BYTES_S = 500
 NET_READING_CORES = 0.15  # three CPU seconds every traffic_budgets.LEADER_NET_S
 AUDITORS_MIN = 3  # with fewer machines, the owner audits too
 MBIT_BYTES = 125_000
-FIRST_TIER_GPUS = 8  # of a new account at Runpod
 # What the first result takes. Costs are seconds on square8, and the power of the number of cells with which they grow.
 INSTALL_S = 600.0
 FIRST_RUN_CORE_COST = (1800.0, 1.0)  # the selfplay for one training run with a bundled net, on one core
@@ -187,8 +186,8 @@ def build_forecast(
     if (wanted := sum(request.max_nodes or 0 for request in plan.machines)) > plan.max_nodes:
         notes = (*notes, f"the entries allow {wanted} machines, but rental.max_nodes is {plan.max_nodes}")
 
-    if sum(offer.gpus for offer in offers if offer.provider == runpod.NAME) > FIRST_TIER_GPUS:
-        notes = (*notes, f"a new Runpod account may run only {FIRST_TIER_GPUS} GPUs; more need a higher tier")
+    if sum(offer.gpus for offer in offers if offer.provider == runpod.NAME) > runpod.FIRST_TIER_GPUS:
+        notes = (*notes, f"a new Runpod account may run only {runpod.FIRST_TIER_GPUS} GPUs; more need a higher tier")
 
     first = selected if ledger.gains is None else selected[: max(FIRST_MACHINES, rented_count)]
     first_rate = sum(choice.price_with_traffic for choice in first)

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from managers.rental.cluster_view import ClusterView
 from managers.rental.deadlines import EXPIRED
 from managers.rental.ledger import FailureReport, Ledger, Rental, RentalEndCause
+from managers.rental.typed_replace import replace
 from managers.runtime.redaction import redact_lines
 from managers.state.printable_line import elide_middle
 
@@ -47,4 +48,4 @@ def record_failure_report(ledger: Ledger, rental: Rental, output: str, error: st
         output_error=error,
         tunnel_error="" if rental.tunnel is None else rental.tunnel.error,
     )
-    return ledger.model_copy(update={"failure_reports": (*ledger.failure_reports, report)[-REPORTS_MAX:]})
+    return replace(ledger, failure_reports=(*ledger.failure_reports, report)[-REPORTS_MAX:])

@@ -11,6 +11,7 @@ from managers.rental.machine_health import FAULT_FAILURES
 from managers.rental.proof.records import JOB_STEPS, ProofStep, ProviderProof, StepOutcome, StepResult, failed, passed
 from managers.rental.proof.verdict import STEP_GOALS
 from managers.rental.provider import MachineStatus
+from managers.rental.typed_replace import replace
 from ringrift_core.config.rental_section import RentalSettings
 
 
@@ -48,7 +49,7 @@ def record_shutdown_request(ledger: Ledger, rental: Rental) -> Ledger:
     proof = ledger.proofs.get(rental.provider)
     if proof is None or proof.is_shutdown_requested:
         return ledger
-    return ledger.with_proof(rental.provider, proof.model_copy(update={"is_shutdown_requested": True, "waited_s": 0.0}))
+    return ledger.with_proof(rental.provider, replace(proof, is_shutdown_requested=True, waited_s=0.0))
 
 
 def record_scheduled_stop(ledger: Ledger, rental: Rental, refusal: str) -> Ledger:
@@ -56,8 +57,8 @@ def record_scheduled_stop(ledger: Ledger, rental: Rental, refusal: str) -> Ledge
     proof = ledger.proofs.get(rental.provider)
     if proof is None or proof.shutdown_machine != rental.name:
         return ledger
-    changes = {"is_stop_scheduled": True, "waited_s": 0.0, "call_error": f"{refusal}, and its stop time has passed"}
-    return ledger.with_proof(rental.provider, proof.model_copy(update=changes))
+    error = f"{refusal}, and its stop time has passed"
+    return ledger.with_proof(rental.provider, replace(proof, is_stop_scheduled=True, waited_s=0.0, call_error=error))
 
 
 def record_call_error(ledger: Ledger, rental: Rental, error: str) -> Ledger:
@@ -65,7 +66,7 @@ def record_call_error(ledger: Ledger, rental: Rental, error: str) -> Ledger:
     proof = ledger.proofs.get(rental.provider)
     if proof is None or not proof.pending_steps:
         return ledger
-    return ledger.with_proof(rental.provider, proof.model_copy(update={"call_error": error}))
+    return ledger.with_proof(rental.provider, replace(proof, call_error=error))
 
 
 def record_check_result(ledger: Ledger, machine: str, result: StepResult, now: float) -> Ledger:
@@ -102,7 +103,7 @@ def advance_shutdown(
     if not proof.is_shutdown_requested:
         # A machine that disappears before it is asked proves nothing.
         is_lost = rental is None or rental.status in {MachineStatus.STOPPED, MachineStatus.FAILED}
-        return ledger.with_proof(provider, proof.model_copy(update={"shutdown_machine": None})) if is_lost else ledger
+        return ledger.with_proof(provider, replace(proof, shutdown_machine=None)) if is_lost else ledger
 
     if proof.is_stop_scheduled and (rental is None or rental.status is MachineStatus.STOPPED):
         detail = f"{name} may not shut itself down, but {provider} stopped it at its stop time"
@@ -129,18 +130,19 @@ def _begin_shutdown(ledger: Ledger, provider: str, cluster: ClusterView, now: fl
     if not candidates:
         return ledger
     chosen = min(candidates, key=lambda rental: (cluster.nodes[rental.node_name].is_busy, -rental.planned_at))
-    changes = {
-        "shutdown_machine": chosen.name,
-        "is_shutdown_requested": False,
-        "is_stop_scheduled": False,
-        "call_error": "",
-    }
-    ledger = ledger.with_proof(provider, ledger.proofs[provider].model_copy(update=changes))
+    proof = replace(
+        ledger.proofs[provider],
+        shutdown_machine=chosen.name,
+        is_shutdown_requested=False,
+        is_stop_scheduled=False,
+        call_error="",
+    )
+    ledger = ledger.with_proof(provider, proof)
     return ledger.with_rentals(with_phase(chosen, RentalPhase.DRAINING, now, "it is testing its own shutdown"))
 
 
 def _give_up_shutdown(ledger: Ledger, rental: Rental, detail: str, now: float) -> Ledger:
     """Count a machine's failure to shut itself down, and let the renter destroy it."""
     proof = ledger.proofs[rental.provider].with_machine_result(rental.name, failed(ProofStep.SHUTDOWN, detail))
-    ledger = ledger.with_proof(rental.provider, proof.model_copy(update={"shutdown_machine": None}))
+    ledger = ledger.with_proof(rental.provider, replace(proof, shutdown_machine=None))
     return ledger.with_rentals(with_phase(rental, RentalPhase.ENDING, now, "it could not shut itself down"))

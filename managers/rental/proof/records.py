@@ -5,6 +5,7 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
+from managers.rental.typed_replace import replace
 from managers.state.records.base import Name, StateRecord, Text, Time
 
 
@@ -80,12 +81,11 @@ class ProviderProof(StateRecord):
 
     def with_result(self, result: StepResult) -> "ProviderProof":
         """Return a copy in which a step has finished."""
-        changes = {"results": (*self.results, result), "waited_s": 0.0, "shutdown_machine": None, "call_error": ""}
-        return self.model_copy(update=changes)
+        return replace(self, results=(*self.results, result), waited_s=0.0, shutdown_machine=None, call_error="")
 
     def with_machine_result(self, machine: str, result: StepResult) -> "ProviderProof":
         """Return a copy with the latest result of a machine."""
-        return self.model_copy(update={"machine_results": {**self.machine_results, machine: result}})
+        return replace(self, machine_results={**self.machine_results, machine: result})
 
 
 def passed(step: ProofStep, detail: str) -> StepResult:

@@ -20,6 +20,7 @@ from managers.rental.proof.records import (
     skipped,
 )
 from managers.rental.proof.verdict import forget_expired_proofs, is_proof_required
+from managers.rental.typed_replace import replace
 from ringrift_core.config.rental_section import PROOF_MACHINES, RentalSettings
 
 # A step fails once this many machines have failed it. Hosts that never start are common, so joining gets two rounds.
@@ -39,7 +40,7 @@ def advance_proofs(ledger: Ledger, cluster: ClusterView, settings: RentalSetting
     if ledger.end or ledger.end_all_at or ledger.is_exhausted or not is_proof_required(ledger, settings):
         # A machine that was to shut itself down is now destroyed like the others.
         for provider, proof in ledger.proofs.items():
-            ledger = ledger.with_proof(provider, proof.model_copy(update={"shutdown_machine": None}))
+            ledger = ledger.with_proof(provider, replace(proof, shutdown_machine=None))
         return ledger
 
     rentals = [rental for rental in ledger.rentals.values() if rental.machine_id]  # other orders may still be refused
@@ -67,18 +68,17 @@ def _observe_machines(proof: ProviderProof, machines: Sequence[Rental], now: flo
     """Advance the proof's clock, and record the machines that have just failed to start."""
     if not machines:
         return proof
-    changes = {"polled_at": now}
     has_joined = proof.first_joined_at is not None or any(rental.phase is RentalPhase.JOINED for rental in machines)
     if proof.pending_steps and has_joined:
-        changes["first_joined_at"] = proof.first_joined_at or now
-        changes["waited_s"] = proof.waited_s + min(max(0.0, now - proof.polled_at), POLL_GAP_MAX_S)
+        waited_s = proof.waited_s + min(max(0.0, now - proof.polled_at), POLL_GAP_MAX_S)
+        proof = replace(proof, first_joined_at=proof.first_joined_at or now, waited_s=waited_s)
 
     if ProofStep.JOIN in proof.pending_steps:
         for rental in machines:
             has_just_ended = rental.phase is RentalPhase.ENDING and rental.since == now
             if has_just_ended and not rental.heard_at and rental.why != EXPIRED:
                 proof = proof.with_machine_result(rental.name, failed(ProofStep.JOIN, rental.why))
-    return proof.model_copy(update=changes)
+    return replace(proof, polled_at=now)
 
 
 def _finish_steps(ledger: Ledger, provider: str, machines: Sequence[Rental], settings: RentalSettings) -> Ledger:

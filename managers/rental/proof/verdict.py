@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from managers.rental.ledger import Ledger, RentalEndCause
 from managers.rental.limits import MINUTE_S, release_machines
 from managers.rental.proof.records import JOB_STEPS, ProofStep, ProviderProof, StepResult
+from managers.rental.typed_replace import replace
 from ringrift_core.config.rental_section import PROOF_MACHINES, RentalSettings
 
 EXPIRY_S = 3600.0  # a passed proof is repeated after this long without any machine, since the setup may have changed
@@ -27,7 +28,7 @@ def forget_expired_proofs(ledger: Ledger, now: float) -> Ledger:
     if ledger.is_trial or _time_without_machines_s(ledger, now) < EXPIRY_S:
         return ledger
     proofs = {provider: proof for provider, proof in ledger.proofs.items() if proof.failure or not proof.results}
-    return ledger.model_copy(update={"proofs": proofs})
+    return replace(ledger, proofs=proofs)
 
 
 def explain_order_hold(ledger: Ledger, provider: str, settings: RentalSettings) -> str:

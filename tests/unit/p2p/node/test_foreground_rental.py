@@ -8,6 +8,7 @@ import pytest
 from managers.rental.cost_report import BudgetChangeRequest, CostReport, build_stored_cost_report
 from managers.rental.ledger import Ledger, Rental, RentalEndCause, RentalPhase
 from managers.rental.limits import shutdown_reserve_s
+from managers.rental.plan_edits import end_own_machines
 from p2p.node.display import NullDisplay
 from p2p.node.foreground_rental import DESTROY_NOW_S, REPORT_S, accompany_rental, accompany_trial
 from p2p.node.shutdown_signals import ShutdownState
@@ -51,18 +52,18 @@ class FakeRenting:
         self.budgets.append(dollars)
 
     async def change_ledger(self, change):
-        self._require_disk()
-        self.ledger = change(self.ledger, 1.0)
-
-    async def set_budget(self, request):
-        if not request.end_all:
-            self.is_trial = request.trial
+        if change is not end_own_machines:
+            self._require_disk()
+            self.ledger = change(self.ledger, 1.0)
         elif self.is_provider_down:
             raise StorageError("no response")
         else:
             self.destroyed_at = loop_time()
             unlisted = MACHINE.model_copy(update={"phase": RentalPhase.ENDING, "absent_at": 1.0})
             self.ledger = self.ledger.with_rentals(unlisted)
+
+    async def set_budget(self, request):
+        self.is_trial = request.trial
 
     def _require_disk(self):
         if self.is_disk_full:
