@@ -1,6 +1,7 @@
 """Vast.ai's HTTP API before a market, as far as RingRift uses it: status codes, shapes, pages and odd values."""
 
 import json
+import math
 import operator
 import shlex
 from collections.abc import Mapping
@@ -119,7 +120,7 @@ class VastServer(ProviderServer):
             "end": int(min(machine.ended_at, self.market.clock())),
             "type": "instance",
             "source": f"instance-{machine.machine_id}",
-            "amount": round(machine.dollars, 3),
+            "amount": math.ceil(1000 * machine.dollars) / 1000,
             "metadata": {"label": machine.order.name} if machine.order.name else {},
             "items": [{"type": kind, "source": None, "amount": round(amount, 3)} for kind, amount in amounts.items()],
         }
