@@ -164,9 +164,10 @@ class RentalService:
         return run
 
     async def _scale_up(self) -> None:
-        if self.renter is not None and self.package is not None and not self._has_tried_ptx:
-            self.renter.waits = "compiling the CUDA kernels for the machines, which takes a few minutes once"
+        if (renter := self.renter) is not None and self.package is not None and not self._has_tried_ptx:
+            renter.waits = "compiling the CUDA kernels for the machines, which takes a few minutes once"
             await self._add_ptx_to_package()
+            renter.waits = ""
         if self.renter is not None:
             await self.renter.scale_up()
 
