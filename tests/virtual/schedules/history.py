@@ -21,8 +21,8 @@ class History:
         self._changes = defaultdict(set)  # by cluster and seq, from all nodes
         self._accepted_at = {}  # the seq of each command, by its cluster, client and number
         self._completed_at = {}  # the seq at which each job has succeeded
-        self._apply = state_machine.apply_command
-        cluster.patch.setattr(state_machine, "apply_command", self._apply_and_check)
+        self._apply = state_machine.apply
+        cluster.patch.setattr(state_machine, "apply", self._apply_and_check)
         cluster.on_node.append(lambda node: node.link.consensus.on_applied(self._record_change))
 
     def _is_live(self):
