@@ -70,6 +70,13 @@ def save_checkpoint(path: Path, net: Net, head: checkpoint_metadata.CheckpointMe
     Raises StorageError if `load_checkpoint` would reject the file, or if it cannot be written.
     """
     content = encode_checkpoint(path, net, head)
+    if len(content) > CHECKPOINT_BYTES_MAX:
+        raise StorageError(f"{path}: not saved, because a net's file may have at most {CHECKPOINT_BYTES_MAX} bytes")
+    try:
+        parse_checkpoint(path, content)
+    except StorageError as error:
+        reason = str(error).removeprefix(f"{path}: ")
+        raise StorageError(f"{path}: not saved, because the net could not be loaded again: {reason}") from None
     make_folder(path.parent)
     write_atomic(path, content)
     fsync_folder(path.parent)
@@ -82,7 +89,6 @@ def encode_checkpoint(path: Path, net: Net, head: checkpoint_metadata.Checkpoint
     description = checkpoint_metadata.CheckpointDescription(net.key, net.arch.name, head, net.arch.version)
     stored = checkpoint_metadata.description_to_dict(description)
     checkpoint_metadata.parse_description(path, stored)  # only to validate it
-    _check_weights_finite(path, net)
     weights = {name: tensor.detach().float().cpu() for name, tensor in net.state_dict().items()}
     torch.save({**stored, "state_dict": weights}, content)
     return checkpoint_metadata.add_zip_comment(content.getvalue(), stored)

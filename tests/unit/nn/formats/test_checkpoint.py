@@ -13,6 +13,7 @@ from typing import Any
 import numpy as np
 import pytest
 import torch
+from torch.nn.utils import prune
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game import Game
@@ -121,6 +122,25 @@ def test_a_net_that_nobody_could_read_is_not_written(tmp_path):
     with pytest.raises(StorageError, match="finite"):
         save_checkpoint(tmp_path / "nan.pth", net, HEAD)
     assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda net: prune.l1_unstructured(net.win, "weight", 0.3),
+        lambda net: net.add_module("head", torch.nn.Linear(1, 1)),
+        lambda net: net.add_module("win", torch.nn.Linear(1, 1)),
+        lambda net: net.double().win.bias.data.fill_(1e300),
+    ],
+    ids=["pruned", "another head", "another shape", "too large for float32"],
+)
+def test_a_changed_net_that_could_not_be_loaded_leaves_the_earlier_file(tmp_path, change):
+    net = random_net(KEY)
+    digest = save_checkpoint(tmp_path / "net.pth", net, HEAD)
+    change(net)
+    with pytest.raises(StorageError, match="not saved"):
+        save_checkpoint(tmp_path / "net.pth", net, HEAD)
+    assert load_checkpoint(tmp_path / "net.pth").sha256 == digest
 
 
 def test_the_comment_of_the_container_says_the_same_without_torch(tmp_path, content):
