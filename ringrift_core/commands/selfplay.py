@@ -23,6 +23,7 @@ from ringrift_core.system.resources import usable_cores
 from ringrift_core.training.stages import choose_stage, count_checkpoint_draws
 
 SEED_BITS = 48
+DRAINING = "finishing the games in progress; Ctrl-C again drops them, which leaves too many short games"
 SUMMED_FIELDS = (
     "games", "decisions", "samples", "simulations", "distinct", "judged", "cached", "forced",
     "shards", "written_games", "written_samples", "written_bytes",
@@ -36,6 +37,7 @@ class WorkerReportAggregator:
     latest: dict[int, dict[str, Any]] = field(default_factory=dict)
     started: float = field(default_factory=perf_counter)
     devices: set[str] = field(default_factory=set)  # the devices on which nets have run
+    is_draining: bool = False  # a stopped worker is finishing its games
 
     def record_report(self, number: int, report: dict[str, Any]) -> None:
         """Store a report of worker `number`."""
@@ -43,6 +45,8 @@ class WorkerReportAggregator:
             self.latest[number] = report
         elif report["event"] == "device":
             self.devices.add(report["device"])
+        elif report["event"] == "draining":
+            self.is_draining = True
 
     def combined_report(self) -> dict[str, Any]:
         """Combine the reports of all workers into one."""
@@ -78,6 +82,7 @@ def run_selfplay_command(
     try:
         spec = SelfplaySpec(
             **options,
+            drain=True,
             seed=secrets.randbits(SEED_BITS) if seed is None else seed,
             opponents=tuple(parse_opponent(text) for text in opponents),
         )
@@ -108,6 +113,8 @@ def run_selfplay_command(
     with progress_display() as progress_line:
 
         def show(number: int, report: dict[str, Any]) -> None:
+            if report["event"] == "draining" and not totals.is_draining:
+                progress_line.print_warning(DRAINING)
             totals.record_report(number, report)
             progress_line.show(format_progress(totals.combined_report(), spec))
 

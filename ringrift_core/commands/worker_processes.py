@@ -1,15 +1,18 @@
 """Runs a command's worker processes, one per job spec: assigns their GPUs, reads their reports and stops them."""
 
 import json
+import os
 import re
 import signal
 import subprocess
 import sys
 import tempfile
 from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 from queue import Queue
 from threading import Thread
+from time import monotonic
 from types import FrameType
 from typing import IO, Any, NoReturn
 
@@ -21,6 +24,7 @@ from ringrift_core.errors import RingriftError
 CUDA_DEVICE = re.compile(r"cuda:[0-9]+")  # one device, as PyTorch names it
 SIGNAL_EXIT_BASE = 128  # a command that a signal ends exits with this plus the signal's number
 STOP_TIMEOUT_S = 60.0  # how long a worker may take to write what it has finished
+ECHO_S = 0.5  # signals within this time count as one, since `timeout` sends one to the command and one to its group
 JOB_ARGUMENTS = ["-m", "ringrift_core.jobs"]
 OnReport = Callable[[int, dict[str, Any]], None]
 
@@ -60,7 +64,8 @@ class WorkerProcesses:
     def run(self, on_report: OnReport) -> None:
         """Start the workers and wait for all; WorkerError when one failed.
 
-        SIGINT and SIGTERM end the run early: the workers write what they have finished.
+        SIGINT and SIGTERM end the run early: the workers write what they have finished. A second signal ends this
+        process at once.
         """
         for signal_number in (signal.SIGINT, signal.SIGTERM):
             signal.signal(signal_number, raise_on_signal)
@@ -76,7 +81,7 @@ class WorkerProcesses:
             except StopSignalError as received:
                 self.signal = received.number
                 for signal_number in (signal.SIGINT, signal.SIGTERM):
-                    signal.signal(signal_number, signal.SIG_DFL)  # a second signal ends this process at once
+                    signal.signal(signal_number, partial(exit_on_later_signal, monotonic()))
                 self._terminate_all()
                 self._forward_reports(reports, on_report)
             finally:
@@ -182,6 +187,13 @@ def visible_gpu_names(visible: str | None, count: int) -> tuple[str, ...]:
 def raise_on_signal(number: int, _frame: FrameType | None) -> NoReturn:
     """Handle a signal by raising `StopSignalError`."""
     raise StopSignalError(number)
+
+
+def exit_on_later_signal(first_at: float, number: int, _frame: FrameType | None) -> None:
+    """Handle a second signal by ending this process, unless it only repeats the first."""
+    if monotonic() - first_at >= ECHO_S:
+        signal.signal(number, signal.SIG_DFL)
+        os.kill(os.getpid(), number)
 
 
 def worker_environment(gpu: str | None) -> dict[str, str]:

@@ -1,9 +1,9 @@
 """The selfplay job: plays games and writes the finished ones to a shard every 30 seconds or 256 games.
 
-In an empty folder the first shard comes after a second. A stopped job leaves its unfinished games to the next one; a
-killed job loses them, those of the last 30 seconds and those that wait for the disk, never part of a shard. With
-`deterministic` only the number of games decides when a shard is written, so the same spec gives the same shards on the
-same kind of CPU.
+In an empty folder the first shard comes after a second. A stopped job leaves its unfinished games to the next one, or
+with `drain` finishes them. A killed job loses them, those of the last 30 seconds and those that wait for the disk,
+never part of a shard. With `deterministic` only the number of games decides when a shard is written, so the same spec
+gives the same shards on the same kind of CPU.
 
 A node's job continues its games with the next net of the configuration (runtime/net_reloader.py). With a
 `spool` the shards of all jobs of a machine are packed into larger ones (selfplay/spool.py).
@@ -25,7 +25,7 @@ from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.runtime.device_reporter import DeviceReporter
 from ringrift_core.jobs.runtime.gpu_priority import SelfplayPauser
-from ringrift_core.jobs.runtime.lifecycle import EmitReport
+from ringrift_core.jobs.runtime.lifecycle import EmitReport, is_stdout_closed
 from ringrift_core.jobs.runtime.net_reloader import NetReloader
 from ringrift_core.jobs.runtime.recording import open_game_recorder
 from ringrift_core.jobs.runtime.shard_writer import ShardWriter
@@ -77,15 +77,17 @@ def run_selfplay(spec: SelfplaySpec, emit: EmitReport, stopped: Callable[[], boo
         with closing(ShardWriter(spec, headers.take, emit)) as writer:
             reported_at = monotonic()
             pauser = SelfplayPauser()
-            ticks = selfplay.play_records(game_numbers(spec))
+            stop = StopHandler(spec, writer, emit)
+            ticks = selfplay.play_records(stop.game_numbers())
             # Do not assign the pauser's generator to a variable: leaving the loop must close it, to free its GPU slot.
             for games in pauser.iter_ticks_with_pauses(ticks) if models[0].on_gpu else ticks:
                 writer.add(games)
                 if monotonic() - reported_at >= REPORT_EVERY_S:
                     reported_at = monotonic()
                     if tuner is not None:
-                        evaluated = selfplay.search.counters.evaluated
-                        selfplay.playing_max = tuner.recompute_limit(pauser.unpaused_time_s(), evaluated)
+                        selfplay.playing_max = tuner.recompute_limit(
+                            pauser.unpaused_time_s(), selfplay.search.counters.evaluated
+                        )
                     state = {"paused": pauser.is_paused, "slots": selfplay.playing_max, "search_on": runner.DEVICE}
                     emit(build_totals_report("progress", selfplay, writer) | state)
                     writer.pack_spool_if_due()
@@ -98,13 +100,37 @@ def run_selfplay(spec: SelfplaySpec, emit: EmitReport, stopped: Callable[[], boo
                         selfplay.change([player.evaluator for player in models])
                         emit({"event": "net", "model": model.sha256})
                 should_stop = stopped() if pauser.is_paused else reporter()  # `reporter` may compile and time the net
-                if should_stop:
+                if should_stop and stop.must_end_now():
                     break
 
             writer.flush()
             if unfinished_dir is not None:
                 _save_unfinished_games(unfinished_dir, selfplay, slots, headers.build())
     emit(build_totals_report("done", selfplay, writer))
+
+
+class StopHandler:
+    """Decides how a job ends once it is stopped. Dropping the games in play would keep mostly the short ones."""
+
+    def __init__(self, spec: SelfplaySpec, writer: ShardWriter, emit: EmitReport) -> None:
+        self._spec = spec
+        self._writer = writer
+        self._emit = emit
+        self._is_draining = False
+
+    def game_numbers(self) -> Iterator[int]:
+        """Return the numbers of the games to start, which run out when the job begins to drain."""
+        return itertools.takewhile(lambda _: not self._is_draining, game_numbers(self._spec))
+
+    def must_end_now(self) -> bool:
+        """Call this after each tick of a stopped job. Returns False while the games in play are being finished."""
+        if not self._spec.drain or is_stdout_closed():
+            return True
+        if not self._is_draining:
+            self._is_draining = True
+            self._writer.flush()  # whoever has stopped the job may kill it soon
+            self._emit({"event": "draining"})
+        return False
 
 
 def _load_models(spec: SelfplaySpec, key: ConfigKey, learner: str) -> list[NamedEvaluator]:

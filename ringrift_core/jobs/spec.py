@@ -100,6 +100,7 @@ class SelfplaySpec(BaseSpec):
     pack_seconds: Annotated[float, Field(gt=0, le=60)] | None = None  # interval for packing `spool`; None: a minute
     may_compile: bool = True  # switch to a compiled net on a GPU where that is faster
     unfinished: Path | None = None  # folder in which a stopped job leaves its games to the next one; None: lost
+    drain: bool = False  # when stopped, finish the games in play, unless nobody reads the reports any more
     record: GameRecordingSpec | None = None  # None: no game is recorded with search data
     device: Device = "auto"
     deterministic: bool = False

@@ -127,6 +127,7 @@ def test_a_signal_ends_the_run_and_what_is_finished_is_written(tmp_path: Path, n
         run.send_signal(number)
         stdout, stderr = run.communicate(timeout=120)
         assert run.returncode == 128 + number, stderr
+    assert "finishing the games in progress" in stderr
     report = json.loads(stdout)
     assert report["games"] == report["written_games"] > 0
     assert [verdict.fault for verdict in check_folder(out, 0.0).verdicts] == [None] * report["shards"]

@@ -74,6 +74,7 @@ def test_the_games_are_divided_among_the_processes_and_reported_together(workers
     assert run_command(tmp_path / "shards", **options) == 0
     assert [spec.games for spec in workers.specs] == shares
     assert workers.specs[0].opponents[0].share == 0.25
+    assert workers.specs[0].drain
     assert workers.gpus == (), "the heuristic needs no GPU"
     assert (tmp_path / "shards").is_dir()
     report = json.loads(capsys.readouterr().out)

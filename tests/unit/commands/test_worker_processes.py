@@ -9,7 +9,13 @@ from typing import Any
 import pytest
 from pydantic import BaseModel
 
-from ringrift_core.commands.worker_processes import WorkerError, WorkerProcesses, ended_by_signal, failure_reason
+from ringrift_core.commands.worker_processes import (
+    WorkerError,
+    WorkerProcesses,
+    ended_by_signal,
+    exit_on_later_signal,
+    failure_reason,
+)
 
 LISTENING = "import signal, sys, time; {handler}; print('{{}}', flush=True); time.sleep(60)"
 
@@ -84,6 +90,15 @@ def test_an_error_after_the_signal_is_still_one():
     program = "signal.signal(signal.SIGTERM, lambda *_: sys.exit('error: the disk is full\\nSignalException: 15'))"
     with pytest.raises(WorkerError, match="the disk is full"):
         interrupted(program, signal.SIGTERM)
+
+
+def test_only_a_later_signal_ends_the_command_at_once(monkeypatch):
+    kills = []
+    monkeypatch.setattr("ringrift_core.commands.worker_processes.monotonic", lambda: 10.0)
+    monkeypatch.setattr(os, "kill", lambda _pid, number: kills.append(number))
+    exit_on_later_signal(9.9, signal.SIGTERM, None)
+    exit_on_later_signal(9.0, signal.SIGINT, None)
+    assert kills == [signal.SIGINT]
 
 
 def test_what_ended_by_a_signal():

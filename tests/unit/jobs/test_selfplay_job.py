@@ -145,6 +145,15 @@ def test_shards_are_cut_by_age_unless_deterministic(tmp_path: Path, monkeypatch:
     assert sorted(len(read_shard(path)) for path in list_shard_paths(tmp_path / "fives")) == [2, 5, 5]
 
 
+@pytest.mark.parametrize("has_reader", [True, False])
+def test_a_draining_job_finishes_every_game_that_it_began_unless_it_is_orphaned(tmp_path, monkeypatch, has_reader):
+    monkeypatch.setattr("ringrift_core.jobs.selfplay.is_stdout_closed", lambda: not has_reader)
+    reports = []
+    run_selfplay(spec(tmp_path, games=0, slots=8, drain=True), reports.append, lambda: True)
+    assert reports[-1]["written_games"] == (8 if has_reader else 0)
+    assert reports.count({"event": "draining"}) == has_reader
+
+
 def test_a_stopped_job_writes_what_is_finished(tmp_path: Path):
     reports: list[dict[str, Any]] = []
     ticks = iter(range(10**6))
