@@ -18,7 +18,7 @@ from p2p.doctor.peer_probe import probe_peers
 from p2p.transport.tls.contexts import create_client_context
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.schema import Settings
-from ringrift_core.config.settings_patch import explicitly_set_values
+from ringrift_core.config.settings_patch import drop_profile_defaults, explicitly_set_values
 from ringrift_core.errors import RingriftError
 from ringrift_core.system.resources import usable_cores
 
@@ -70,7 +70,9 @@ def collect_facts(
             now_s,
             tls=_client_tls_context(settings, listening),
             token=_load_cluster_token(settings, environment),
-            explicit=None if is_in_use or folder_facts.used else explicitly_set_values(settings),
+            explicit=None
+            if is_in_use or folder_facts.used
+            else drop_profile_defaults(explicitly_set_values(settings), settings.profile),
         ),
     )
 

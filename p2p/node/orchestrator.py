@@ -411,6 +411,7 @@ def _build_settings_sync(local: LocalNode, link: ClusterLink, duty: frozenset[st
         explicitly_set_values(link.basics.settings),
         lambda: isinstance(link.consensus.engine, LocalConsensus),
         may_write=duty == EVERYTHING and not link.basics.is_guest,
+        profile=link.basics.settings.profile,
     )
 
 

@@ -28,6 +28,7 @@ from ringrift_core.config.settings_patch import (
     SettingsPatch,
     Values,
     describe_differences,
+    drop_profile_defaults,
     effective_values,
     find_differences,
     find_overridden_values,
@@ -70,8 +71,16 @@ class LastStartSettings(StateRecord):
 class SettingsSync:
     """Writes the local settings of one session of a node to the cluster, where they should take effect."""
 
-    def __init__(self, local: LocalNode, explicit: Values, is_founder: Callable[[], bool], *, may_write: bool) -> None:
-        """Prepare to apply the `explicit` local values.
+    def __init__(
+        self,
+        local: LocalNode,
+        explicit: Values,
+        is_founder: Callable[[], bool],
+        *,
+        may_write: bool,
+        profile: str = "local",
+    ) -> None:
+        """Prepare to apply the `explicit` local values, which include those of the `profile`.
 
         `is_founder` returns whether the node has the cluster's only log, as in a new or restored cluster.
         """
@@ -79,7 +88,8 @@ class SettingsSync:
         self._is_founder = is_founder
         self._may_write = may_write
         self.explicit = explicit
-        self.ignored: Values | None = None  # explicit values that did not take effect; None: not decided yet
+        self._chosen = drop_profile_defaults(explicit, profile)
+        self.ignored: Values | None = None  # chosen values that did not take effect; None: not decided yet
         self._omitted: Values = {}  # values of earlier starts that this one does not mention
         self._problem = ""  # why the latest attempt failed; it is retried
         self._rejection = ""  # why the changes of this start were dropped
@@ -166,7 +176,7 @@ class SettingsSync:
                 return
             self._problem = ""
             if (settings := self._local.state.settings) is not None:
-                self.ignored = find_overridden_values(self.explicit, effective_values(settings.values))
+                self.ignored = find_overridden_values(self._chosen, effective_values(settings.values))
 
     def _wake_if_due(self) -> None:
         if self._is_push_due():

@@ -8,7 +8,7 @@ from typing import cast
 
 from ringrift_core.config import setting_scopes as scopes
 from ringrift_core.config.environment import ConfigError
-from ringrift_core.config.loading import read_file_with_profile
+from ringrift_core.config.loading import load_settings, read_file_with_profile
 from ringrift_core.config.readers.strict_yaml import ConfigEntry, parse_yaml
 from ringrift_core.config.schema import ALIASES, Settings
 from ringrift_core.config.settings_catalog import all_sections, all_settings, format_yaml_value, get_setting
@@ -95,6 +95,12 @@ def explicitly_set_values(settings: Settings) -> Values:
     return cast("Values", scopes.explicit_cluster_values(settings))
 
 
+def drop_profile_defaults(values: Values, profile: str) -> Values:
+    """Return the values that differ from a profile's. The others are defaults, so overriding them is no conflict."""
+    defaults = _profile_defaults(profile)
+    return {key: value for key, value in values.items() if (key, value) not in defaults.items()}
+
+
 def effective_values(explicit: Values) -> Values:
     """Explicit values, and the defaults of all other cluster-wide settings."""
     return {**_cluster_defaults(), **explicit}
@@ -132,6 +138,12 @@ def describe_differences(local: Values, in_force: Values, owner: str) -> str:
 @cache
 def _cluster_defaults() -> Values:
     return cluster_values(scopes.validate_cluster_values({}))
+
+
+@cache
+def _profile_defaults(profile: str) -> Values:
+    loaded = load_settings(profile=profile, overrides={"node.data_dir": "/"}, environment={})
+    return explicitly_set_values(loaded.settings)
 
 
 def _resolve_key(typed_key: str) -> str:

@@ -16,6 +16,7 @@ from p2p.backup.restore import build_new_cluster_state
 from p2p.node.settings_conflicts import SettingsConflictMonitor
 from p2p.node.settings_sync import RETRY_S, SettingsSync
 from ringrift_core.config.loading import load_settings
+from ringrift_core.config.settings_patch import explicitly_set_values
 from ringrift_core.errors import StorageError
 from tests.support.builders.cluster_state import StateBuilder
 from tests.support.nodes.lone_node import StubNode
@@ -33,7 +34,7 @@ class Nodes(StateBuilder):
         super().__init__()
         self.root, self.starts = root, 0
 
-    def create(self, name, explicit, *, joined=True, may_write=True, **more):
+    def create(self, name, explicit, *, joined=True, may_write=True, profile="local", **more):
         self.starts += 1
         if joined:
             self.do(Join(node=name, session=self.starts, cores=1, raft_address=f"{name}:1"))
@@ -41,7 +42,7 @@ class Nodes(StateBuilder):
         folder.started_settings.parent.mkdir(parents=True, exist_ok=True)
         consensus = SimpleNamespace(on_applied=lambda _: None, on_snapshot=lambda _: None)
         local = StubNode(self, name, self.starts, folder=folder, consensus=consensus, is_leader=name == "a", **more)
-        return local, SettingsSync(local, explicit, lambda: name == "a", may_write=may_write)
+        return local, SettingsSync(local, explicit, lambda: name == "a", may_write=may_write, profile=profile)
 
     def start(self, name, explicit, **more):
         _, sync = self.create(name, explicit, **more)
@@ -97,6 +98,13 @@ def test_a_start_names_what_it_keeps_and_what_it_may_not_overwrite(cluster):
     kept, conflict = cluster.start("a", {STEPS: 9}).start_notes()
     assert "still apply: seed = 2" in kept
     assert "training.steps is 9 (cluster: 4)" in conflict
+
+
+def test_an_admin_who_overrides_a_default_of_the_profile_causes_no_conflict(cluster):
+    explicit = explicitly_set_values(load_settings(profile="demo", overrides={"seed": 3}).settings)
+    cluster.start("a", explicit, profile="demo")
+    cluster.set({STEPS: 4, "games": ("hex8_3p",), "seed": 5})
+    assert cluster.start("a", explicit, profile="demo").ignored == {"seed": 3}
 
 
 def test_a_node_that_may_not_write_only_reports(cluster):
