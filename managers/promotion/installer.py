@@ -18,6 +18,7 @@ from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.live_settings import LiveSettings
 from managers.serving.champion_ratings import recent_champion_ratings
 from managers.state.cluster_state import ClusterState
+from managers.state.records.base import truncate
 from managers.state.records.learners import Learner
 from ringrift_core.errors import RingriftError, RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
@@ -60,6 +61,7 @@ class ModelInstaller:
         self._missing_since: dict[str, float] = {}  # since when a champion's net is not here, by configuration
         self._staged: dict[str, str] = {}  # digest of the net in the staging folder, by configuration
         self.installed: Mapping[str, str] = {}  # digest of the canonical file as last seen, by configuration
+        self._failures: Mapping[str | None, str] = {}  # why the latest attempt has failed, by the champion's digest
 
     def repair_registry(self, now: float) -> tuple[Condition, ...]:
         """Repair the registry after an interrupted write. Call it before jobs begin."""
@@ -84,11 +86,14 @@ class ModelInstaller:
 
         # A joining node may get a state in which it is not a member yet.
         is_alone = state.members.keys() <= {self._settings.current.node.node_id}
+        failures = {}
         for learner in learners:
             try:
                 conditions += self._install_champion(learner, now, is_alone=is_alone)
             except RingriftError as error:
                 conditions.append(champion_file_condition("Failed", str(error), learner.game, learner.champion))
+                failures[learner.champion] = str(error)
+        self._failures = failures
 
         try:
             self._write_rollback_history(state)
@@ -192,15 +197,23 @@ class ModelInstaller:
         is_installed = self.installed.get(game) == sha256
         return str(self.registry.files.canonical_path(ConfigKey.parse(game))) if is_installed else None
 
+    def describe_failure(self, game: str, sha256: str) -> str | None:
+        """Return why a champion is not installed, and what to do, if the latest attempt to install it has failed."""
+        error = self._failures.get(sha256)
+        if error is None or self.installed.get(game) == sha256:
+            return None
+        node = self._settings.current.node.node_id
+        return truncate(f"the net is champion, but {node} cannot install it: {error}; {REMEDIES['Failed']}")
+
     async def wait_installed(self, game: str, sha256: str, timeout_s: float = INSTALL_S) -> str | None:
         """Wait until a net is installed as the canonical one, and return its path.
 
-        Returns None if it is not in time.
+        Returns None if it is not in time, or if its installation has failed.
         """
         deadline = asyncio.get_running_loop().time() + timeout_s
         while True:
             path = self.path_if_installed(game, sha256)
-            if path is not None or asyncio.get_running_loop().time() >= deadline:
+            if path is not None or sha256 in self._failures or asyncio.get_running_loop().time() >= deadline:
                 return path
             await asyncio.sleep(INSTALL_CHECK_S)
 

@@ -335,6 +335,9 @@ class ManualPromotion:
         if not result.promoted or reign is None or reign.sha256 != result.sha256:
             return ticket
 
+        if (failure := self._installer.describe_failure(learner.game, reign.sha256)) is not None:
+            return ticket.model_copy(update={"result": result.model_copy(update={"failure_reason": failure})})
+
         path = self._installer.path_if_installed(learner.game, reign.sha256)
         timeout_s = self._controller.settings.promotion.distribution_timeout_seconds
         is_recent = self._clock() - reign.at < timeout_s

@@ -125,6 +125,7 @@ class ManualRollback:
         assert payload is not None, "the game has a champion and a target"
         response = await self._propose_with_timeout(payload)
         path = await self._installer.wait_installed(learner.game, payload.to) if response.accepted else None
+        failure = self._installer.describe_failure(learner.game, payload.to) if response.accepted else response.reason
         return RollbackResult(
             model_id=model_id,
             success=response.accepted,
@@ -133,7 +134,7 @@ class ManualRollback:
             to_version=versions.generations.get(payload.to),
             to_sha256=payload.to,
             reason=reason,
-            failure_reason=None if response.accepted else response.reason,
+            failure_reason=failure,
             canonical_path=path,
         )
 

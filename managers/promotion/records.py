@@ -56,7 +56,7 @@ class PromotionResult(StateRecord):
     sha256: Digest | None = None
     replaces: Digest | None = None  # the champion that it played against, or replaced
     canonical_path: str | None = None  # where it is installed
-    failure_reason: Text | None = None
+    failure_reason: Text | None = None  # why the net was not promoted, or why it cannot be installed
     remark: Text = ""
     win_rates: dict[str, tasks.Share] = Field(default_factory=dict)  # by opponent
     met: tuple[tasks.OpponentResult, ...] = ()  # the result against each opponent
@@ -70,8 +70,8 @@ class PromotionResult(StateRecord):
 
     @property
     def succeeded(self) -> bool:
-        """Whether the command exits with 0: the net was promoted or, in a dry run, has passed its gauntlet."""
-        return self.promoted or (self.dry_run and self.passed)
+        """Whether the command exits with 0: the net was promoted without a failure, or has passed a dry run."""
+        return (self.promoted and self.failure_reason is None) or (self.dry_run and self.passed)
 
 
 class DryRunGauntletPlan(StateRecord):

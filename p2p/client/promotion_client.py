@@ -25,6 +25,7 @@ from managers.promotion.records import (
     TicketStatus,
 )
 from managers.promotion.request_tickets import NUMBER_MIN
+from managers.runtime.condition import ConditionType
 from p2p.api.schemas.requests import RollbackRequest
 from p2p.api.schemas.responses import ChampionInstallsResponse
 from p2p.client.cluster_status import describe_nodes_missing_net
@@ -152,17 +153,30 @@ class PromotionClient:
             status = await self._call_node("GET", "/status")
             peers = status.get("alive_peers")
             live_nodes = {str(status.get("node_id")), *map(str, peers if isinstance(peers, list) else [])}
-            late_nodes = tuple(node for node in installs.missing if node in live_nodes)
+            failures = _find_install_failures(status, sha256)
+            late_nodes = tuple(node for node in installs.missing if node in live_nodes and node not in failures)
             if not late_nodes or asyncio.get_running_loop().time() >= deadline:
                 offline_nodes = [node for node in installs.missing if node not in live_nodes]
                 late_reports = tuple(describe_nodes_missing_net(late_nodes, installs.awaited))
                 parts = (
                     ("installed on", installs.nodes),
+                    ("failed on", [f"{node} ({failures[node]})" for node in installs.missing if node in failures]),
                     (f"not installed within {timeout_s:g} s on", late_reports),
                     ("not installed on nodes that are not responding:", offline_nodes),
                 )
                 return "; ".join(f"{label} {', '.join(names)}" for label, names in parts if names)
             await asyncio.sleep(POLL_S)
+
+
+def _find_install_failures(status: Mapping[str, object], sha256: str) -> dict[str, str]:
+    """Return the errors of the nodes that have tried in vain to install a net, by node."""
+    conditions = status.get("conditions")
+    failure = {"type": ConditionType.CHAMPION_NOT_INSTALLED, "reason": "Failed", "subject": sha256}
+    return {
+        str(condition.get("node") or status.get("node_id")): str(condition.get("message"))
+        for condition in (conditions if isinstance(conditions, list) else [])
+        if condition.items() >= failure.items()
+    }
 
 
 def _parse_response[ResponseT: BaseModel](response: object, schema: type[ResponseT]) -> ResponseT:

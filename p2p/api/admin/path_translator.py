@@ -113,6 +113,8 @@ class NetPathTranslator:
             "to_version": version_resolver.generations.get(result.to_sha256 or ""),
             "canonical_path": await self._installer.wait_installed(result.model_id, result.to_sha256 or "", INSTALL_S),
         }
+        if result.success:
+            local_fields["failure_reason"] = self._installer.describe_failure(result.model_id, result.to_sha256 or "")
         return result.model_copy(update=local_fields).model_dump_json().encode()
 
     async def _localize_ticket_list(self, content: bytes) -> bytes:
@@ -137,7 +139,9 @@ class NetPathTranslator:
         if result is None or result.canonical_path is None:
             return ticket
         installed_path = await self._installer.wait_installed(result.game, result.sha256 or "", install_s)
-        local_fields = {"canonical_path": installed_path, "remark": "" if installed_path else NOT_HERE_YET}
+        failure = self._installer.describe_failure(result.game, result.sha256 or "")
+        remark = "" if installed_path or failure else NOT_HERE_YET
+        local_fields = {"canonical_path": installed_path, "failure_reason": failure, "remark": remark}
         return ticket.model_copy(update={"result": result.model_copy(update=local_fields)})
 
 

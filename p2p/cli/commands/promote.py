@@ -89,7 +89,7 @@ def promote(
         key = find_rollback_game(cluster, board_type, num_players)
     if http is None:
         compile_kernels()
-    with _resume_hint_on_interrupt():
+    with _hint_on_interrupt(has_gauntlet=not (force or rollback)):
         if daemon:
             code = command.run_promotion_daemon(settings, interval, http)
         elif path is None:
@@ -119,9 +119,11 @@ def _validate_mode_flags(*, force: bool, plays: bool, has_model: bool, has_net: 
 
 
 @contextmanager
-def _resume_hint_on_interrupt() -> Iterator[None]:
+def _hint_on_interrupt(*, has_gauntlet: bool) -> Iterator[None]:
     try:
         yield
     except KeyboardInterrupt:
-        typer.echo("stopped; the unfinished gauntlet will resume the next time this command or a loop runs", err=True)
+        typer.echo("stopped; `ringrift models` shows whether the champion has already changed", err=True)
+        if has_gauntlet:
+            typer.echo("an unfinished gauntlet will resume the next time this command or a loop runs", err=True)
         raise typer.Exit(INTERRUPTED) from None

@@ -1,6 +1,6 @@
 """Carries out `ringrift promote`, prints the result and returns the exit code.
 
-0: the net was promoted, or would be in a dry run; 1: it was not.
+0: the net was promoted, or would be in a dry run; 1: it was not, or its file cannot be installed.
 """
 
 from pathlib import Path
@@ -81,10 +81,11 @@ def run_rollback_command(
         old_champion = _format_version(result.from_version, result.from_sha256)
         new_champion = _format_version(result.to_version, result.to_sha256)
         versions = f"{old_champion} is blocked, {new_champion} is champion"
-        typer.echo(f"{result.model_id}: {versions} ({result.reason})\n{result.canonical_path or 'not installed yet'}")
+        installation = result.canonical_path or result.failure_reason or "not installed yet"
+        typer.echo(f"{result.model_id}: {versions} ({result.reason})\n{installation}")
     else:
         typer.echo(f"{result.model_id}: not rolled back: {result.failure_reason}")
-    return 0 if result.success else 1
+    return 0 if result.success and result.failure_reason is None else 1
 
 
 def _format_version(number: int | None, sha256: str | None) -> str:

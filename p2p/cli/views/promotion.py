@@ -11,6 +11,8 @@ def format_result_summary(result: PromotionResult) -> str:
     """Summarise the result of a promotion in one line."""
     rates = ", ".join(f"{rate:.1%} against {opponent}" for opponent, rate in result.win_rates.items())
     verdict = "promoted" if result.promoted else f"not promoted: {result.failure_reason}"
+    if result.promoted and result.failure_reason:
+        verdict = result.failure_reason
     if result.dry_run:
         failure_text = f"dry run: would not be promoted: {result.failure_reason}"
         verdict = "dry run: would be promoted" if result.passed else failure_text

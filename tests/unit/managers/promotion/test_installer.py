@@ -208,6 +208,16 @@ def test_a_history_that_cannot_be_written_is_a_finding_and_the_next_look_succeed
     assert (tmp_path / "data" / "rollback_history.json").exists()
 
 
+def test_a_failed_installation_is_known_and_not_waited_for_until_one_succeeds(installer, world, nets):
+    canonical(installer).mkdir(parents=True)
+    installer.install_champions(world.state, START)
+    assert canonical(installer).name in installer.describe_failure(GAME, nets[0].sha256)
+    assert asyncio.run(installer.wait_installed(GAME, nets[0].sha256, timeout_s=float("inf"))) is None
+    canonical(installer).rmdir()
+    installer.install_champions(world.state, START)
+    assert installer.describe_failure(GAME, nets[0].sha256) is None
+
+
 def test_ringrift_sync_staging_copies_each_new_champion(tmp_path, world, nets):
     installer = installer_of(tmp_path, nets, sync_staging=True)
     installer.install_champions(world.state, START)

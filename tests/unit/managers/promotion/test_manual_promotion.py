@@ -76,6 +76,10 @@ class Installer:
     """Installs every champion at once, unless it is told not to."""
 
     is_computing: bool = True
+    failure: str | None = None
+
+    def describe_failure(self, _game: str, _sha256: str) -> str | None:
+        return self.failure
 
     def path_if_installed(self, game: str, _sha256: str) -> str | None:
         return f"models/canonical_{game}.pth" if self.is_computing else None
@@ -518,6 +522,18 @@ def test_a_promotion_is_done_when_its_file_is_installed_or_does_not_come_in_time
     assert (early.progress, early.result) == (TicketStatus.WORKING, None)
     assert (late.result.promoted, late.result.canonical_path) == (True, None)
     assert "not installed yet" in late.result.remark
+
+
+def test_a_promotion_that_cannot_be_installed_fails_at_once():
+    async def ask(desk: Desk) -> object:
+        desk.installer.is_computing = False
+        desk.installer.failure = "the disk is full"
+        return await desk.promotion.submit(request(B, force=True, reason="now"))
+
+    _, ticket = asked(ask, blocks=None)
+    assert ticket.progress is TicketStatus.DONE
+    assert (ticket.result.promoted, ticket.result.succeeded) == (True, False)
+    assert ticket.result.failure_reason == "the disk is full"
 
 
 @pytest.mark.parametrize(("parent", "sims"), [(A, 16), (C, 64)])

@@ -2,6 +2,7 @@
 
 import pytest
 
+from managers.promotion.installer import champion_file_condition
 from managers.promotion.records import PromotionRequest
 from managers.promotion.request_tickets import ticket_number
 from p2p.client.promotion_client import FAILED_POLLS_MAX, POLL_S, PromotionClient, make_http_caller
@@ -65,3 +66,13 @@ async def test_only_live_nodes_get_time_to_install_a_champion(alive, waited_s, t
     }
     assert await connect(responses).wait_until_installed(KEY, A, 3) == f"installed on n1; not installed {text}"
     assert loop_time() == waited_s
+
+
+@threadless
+async def test_a_node_that_has_failed_to_install_a_champion_is_not_waited_for():
+    failure = champion_file_condition("Failed", "disk full", GAME, A).model_dump(mode="json") | {"node": "n2"}
+    responses = {
+        "POST /admin/distribute-model": [{"game": GAME, "sha256": A, "nodes": ["n1"], "missing": ["n2"]}],
+        "GET /status": [{"node_id": "n1", "alive_peers": ["n2"], "conditions": [failure]}],
+    }
+    assert await connect(responses).wait_until_installed(KEY, A, 3) == "installed on n1; failed on n2 (disk full)"
