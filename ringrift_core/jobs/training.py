@@ -11,7 +11,7 @@ import hashlib
 import json
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, nullcontext
-from dataclasses import fields
+from dataclasses import asdict, fields
 from datetime import UTC, datetime, timedelta
 from math import ceil, isfinite
 from time import monotonic
@@ -64,7 +64,7 @@ from ringrift_core.training.run_files import run_folder
 from ringrift_core.training.run_files.metrics_writer import MetricsWriter
 from ringrift_core.training.run_files.state_migration import migrate_trainer_state
 from ringrift_core.training.run_files.train_state import TrainState, read_train_state, write_train_state
-from ringrift_core.training.sample_reuse import plan_training_steps, spent_sample_budget
+from ringrift_core.training.sample_reuse import ShardDraws, plan_training_steps, spent_sample_budget
 from ringrift_core.training.stages import count_checkpoint_draws
 from ringrift_core.training.trainer import Trainer, TrainerSettings
 
@@ -87,8 +87,8 @@ def train_on_rank(
     spec: TrainingSpec, rank: Rank, emit: EmitReport, stopped: Callable[[], bool], given: ReplayWindow | None = None
 ) -> None:
     """Do this rank's part of a run; if a window is `given`, a new run learns from it instead of the newest games."""
-    run = TrainingSession(spec, rank, emit, given)
     with run_folder.lock_run_folder(spec.out) if rank.is_main else nullcontext():
+        run = TrainingSession(spec, rank, emit, given)
         run.prepare()
         run.train_to_end(stopped)
 
@@ -373,6 +373,7 @@ class TrainingSession:
             shards=len(window.shards),
             rows=window.sample_count,
             rows_total=window.rows_total,
+            spent_draws=self._spent_draws(window),
             refused=[shard.model_dump() for shard in window.refused],
         )
         return window
@@ -382,11 +383,18 @@ class TrainingSession:
         return plan_training_steps(
             rows_total=self._samples_generated(window),
             window=window.sample_count,
-            samples_before=lineage_samples_trained(self._parent),
+            samples_before=self._spent_draws(window),
             batch=self._spec.batch,
             passes=self._spec.passes,
             wanted=self._spec.steps,
         )
+
+    def _spent_draws(self, window: ReplayWindow) -> int:
+        """How many samples the parent and its ancestors have drawn from this run's data."""
+        if window.spent_draws is not None:
+            return window.spent_draws
+        draws = lineage_samples_trained(self._parent)
+        return spent_sample_budget(draws, self._samples_generated(window), self._spec.passes)
 
     def _samples_generated(self, window: ReplayWindow) -> int:
         """How many samples were ever generated, deleted ones included."""
@@ -471,9 +479,8 @@ class TrainingSession:
         window = self._window
         parent = self._parent
         samples = self._steps * spec.batch
-        earlier_samples = spent_sample_budget(
-            lineage_samples_trained(parent), self._samples_generated(window), spec.passes
-        )
+        shard_draws = parent_data_totals(parent).draws or ShardDraws()
+        shard_draws = shard_draws.add_run(samples, {shard.stem: shard.samples for shard in window.shards})
         earlier_draws = 0 if parent is None else count_checkpoint_draws(self._key, parent.sha256, parent.head)
         return CheckpointMetadata(
             version=1 if parent is None else parent.head.version + 1,
@@ -488,11 +495,12 @@ class TrainingSession:
                 "games_total": window.games_total,
                 "evaluations": window.evaluations_total,
                 "newest_at": window.newest_at.isoformat(),
+                "shard_draws": asdict(shard_draws),
             },
             train={
                 "steps": self._steps,
                 "samples": samples,
-                "samples_total": earlier_samples + samples,
+                "samples_total": self._spent_draws(window) + samples,
                 "draws": earlier_draws + samples,
                 **{name: getattr(spec, name) for name in ("batch", "learning_rate", "ema", "seed", "root_share")},
                 "validation": validation,
@@ -517,8 +525,14 @@ def lineage_samples_trained(parent: Checkpoint | None) -> int:
 
 def parent_data_totals(parent: Checkpoint | None) -> GeneratedDataTotals:
     """The totals of the data that had been generated when a net was trained."""
-    data = {} if parent is None else parent.head.data
-    return GeneratedDataTotals(get_count_field(data, "rows_total"), get_count_field(data, "evaluations"))
+    if parent is None:
+        return GeneratedDataTotals()
+    data = parent.head.data
+    return GeneratedDataTotals(
+        samples=get_count_field(data, "rows_total"),
+        evaluations=get_count_field(data, "evaluations"),
+        draws=ShardDraws.parse(data.get("shard_draws")),
+    )
 
 
 def get_count_field(fields: Mapping[str, object], name: str) -> int:

@@ -42,15 +42,16 @@ NOTES = {
         "`sims`, `seed`, `out`, `devices` (that ran the nets), the sums of the workers' `games`, `decisions`, "
         "`samples`, `simulations`, `judged`, `cached`, `forced`, `shards`, `written_games`, `written_samples`, "
         "`written_bytes`, the smallest `batch_fill`, `distinct_per_decision`, `seconds`, `games_per_hour`, "
-        "`judged_per_s`. Exit code 130 after Ctrl-C; finished games are written."
+        "`judged_per_s`. Exit code 130 after Ctrl-C, which first finishes the games in progress; a second Ctrl-C "
+        "drops them."
     ),
     "ringrift train": (
         "Contents of a run folder, and how samples are chosen: [training](../formats/training.md). `--parent` or "
         "`--size` is required, so that no run starts from random weights by accident. With both, the parent's net "
         "is [enlarged](../design/net.md#larger-nets) first. With `--json`: `game`, "
         "`seed`, `out`, `window` (samples used and left out), `step`, `steps`, `candidate`, `sha256`, "
-        "`validation` (losses on games that are never trained on). Exit code 130 after Ctrl-C; the same command "
-        "continues the run."
+        "`validation` (losses on games that are never trained on), `resumed_at` (a step or null), `already_finished`. "
+        "Exit code 130 after Ctrl-C; the same command continues the run."
     ),
     "ringrift bench train": (
         "JSON keys: `game`, `steps`, `runs`, `cpu`, `instructions` (instruction sets that `torch`, its `oneDNN` "
@@ -88,7 +89,8 @@ NOTES = {
     "ringrift promote": (
         "Uses the node running in the data folder, or else starts one that only runs gauntlets "
         "([runbook](../guide/promotion.md)). Exit code 0 if the net is champion (with `--dry-run`: would be), "
-        "1 if not, 130 after Ctrl-C. With `--json`: `game`, `promoted`, `passed`, `dry_run`, `how` (gate or "
+        "1 if not or if its file cannot be installed, "
+        "130 after Ctrl-C. With `--json`: `game`, `promoted`, `passed`, `dry_run`, `how` (gate or "
         "manual), `sha256`, `replaces`, `canonical_path` or null, `failure_reason` or null, `remark`, `win_rates` "
         "(by opponent), `met` (`opponent`, `sha256`, `games`, `wins`, `share`, `low`, `high`, `outcome`), "
         "`gauntlet` (its name), `elo`, `elo_margin` (95 %); with `--rollback`: `model_id`, `success`, "

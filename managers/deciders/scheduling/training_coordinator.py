@@ -34,7 +34,7 @@ from ringrift_core.config.hyperparameters import PASSES_LIMIT
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError
 from ringrift_core.training.replay_window.window_size import replay_window_size
-from ringrift_core.training.sample_reuse import plan_training_steps
+from ringrift_core.training.sample_reuse import plan_training_steps, spent_sample_budget
 
 TRAINING_PRIORITY = 70
 GROWTH_RETRY_S = 3600.0  # pause after a failed attempt to grow
@@ -169,7 +169,7 @@ class TrainingCoordinator:
         steps = plan_training_steps(
             rows_total=rows,
             window=replay_window_size(rows),
-            samples_before=0 if parent is None else parent.samples_total,
+            samples_before=0 if parent is None else spent_sample_budget(parent.samples_total, rows, passes),
             batch=run.batch,
             passes=passes,
             wanted=run.steps,

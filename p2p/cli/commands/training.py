@@ -55,7 +55,7 @@ def train(
     game: GameOption = None,
     board_type: BoardOption = None,
     num_players: PlayersOption = None,
-    out: Annotated[Path, typer.Option(help="Run folder; an existing run in it is resumed.")] = Path("runs/1"),
+    out: Annotated[Path, typer.Option(help="Run folder; an unfinished run in it is resumed.")] = Path("runs/1"),
     parent: ParentOption = None,
     size: SizeOption = None,
     steps: StepsOption = 0,
@@ -81,6 +81,7 @@ def train(
 ) -> None:
     """Train a net on shards; writes a candidate with its lineage."""
     from ringrift_core.commands.train import default_threads, parse_training_overrides, run_train_command
+    from ringrift_core.training.run_files.run_folder import COMMAND_LOCK_FILE, lock_run_folder
 
     game = _choose_game(data_dir, game, board_type, num_players)
     options = {
@@ -101,7 +102,7 @@ def train(
     if root_share is not None:
         options["root_share"] = root_share
     options |= parse_training_overrides(assignments or [])
-    with _open_training_shards(data, data_dir, game, out) as folders:
+    with lock_run_folder(out, COMMAND_LOCK_FILE), _open_training_shards(data, data_dir, game, out) as folders:
         compile_kernels()
         options["data"] = folders
         raise typer.Exit(run_train_command(options, seed=seed, processes=processes, as_json=as_json))

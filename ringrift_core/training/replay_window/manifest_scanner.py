@@ -51,8 +51,11 @@ class ShardScanner:
     Shards of other configurations are skipped. Those with an unusable manifest are listed in `refused`.
     """
 
-    def __init__(self, folders: Iterable[Path], key: ConfigKey) -> None:
+    def __init__(self, folders: Iterable[Path], key: ConfigKey, sought: Iterable[str] = ()) -> None:
+        """List the folders. `sought` has the names of shards to look out for."""
         self._key = key
+        self._sought = frozenset(sought)
+        self.found: set[str] = set()  # the sought shards read so far, also as parts of a merged shard
         self.refused: dict[Path, str] = {}  # the reason for each refused shard
         self._unread: dict[str, list[Path]] = {}  # the folders that have a shard, by its name
         self._scanned: dict[str, ScannedShard] = {}
@@ -111,7 +114,9 @@ class ShardScanner:
             manifest = self._read_usable_manifest(path)
             if manifest is None:
                 continue
-            parts = self._names.intersection(part.stem for part in manifest.parts)
+            part_names = [part.stem for part in manifest.parts]
+            self.found |= self._sought.intersection([stem, *part_names])
+            parts = self._names.intersection(part_names)
             manifest = replace(manifest, parts=())
             shard = self._scanned.setdefault(stem, ScannedShard(manifest, parts))
             if shard.paths:  # copies may have different manifests; keep the oldest, whatever the order of the folders

@@ -27,6 +27,7 @@ from ringrift_core.training.replay_window.replay_cache import ReplayCache
 from ringrift_core.training.replay_window.shard_selector import WHOLE_WINDOW, ShardSelector
 from ringrift_core.training.replay_window.shard_validator import ShardValidator, read_first_intact_copy
 from ringrift_core.training.run_files.run_folder import WINDOW_BYTES_MAX
+from ringrift_core.training.sample_reuse import ShardDraws
 
 # Once nets have made this many samples, a window leaves out those of the heuristic, which have less to teach.
 NET_SAMPLES_MIN = 40_000
@@ -57,9 +58,14 @@ class WindowShard(BaseWindowRecord):
         return self
 
     @property
+    def stem(self) -> str:
+        """Its name."""
+        return self.sha256[:STEM_DIGITS]
+
+    @property
     def file_name(self) -> str:
         """Its file name."""
-        return f"{self.sha256[:STEM_DIGITS]}{ARRAYS_SUFFIX}"
+        return f"{self.stem}{ARRAYS_SUFFIX}"
 
 
 class RejectedShard(BaseWindowRecord):
@@ -72,7 +78,7 @@ class RejectedShard(BaseWindowRecord):
 class ReplayWindow(BaseWindowRecord):
     """A committed window. Totals count all shards in the store that were not refused, also those outside the window."""
 
-    form: Literal["ringrift.window/1"] = "ringrift.window/1"
+    form: Literal["ringrift.window/1", "ringrift.window/2"] = "ringrift.window/1"  # 2 has `spent_draws`
     config_key: str
     rules_digest: Digest
     shards: Annotated[tuple[WindowShard, ...], Field(min_length=1)]  # the newest first
@@ -82,6 +88,8 @@ class ReplayWindow(BaseWindowRecord):
     rows_total: Count
     evaluations_total: Count  # positions that nets evaluated in selfplay
     refused: tuple[RejectedShard, ...] = ()
+    # What the parent and its ancestors have drawn from the shards in the store. None if the store is not all the data.
+    spent_draws: Annotated[Count | None, Field(exclude_if=lambda draws: draws is None)] = None
 
     @model_validator(mode="after")
     def _check_unique_shards(self) -> Self:
@@ -154,6 +162,7 @@ class GeneratedDataTotals:
 
     samples: int = 0
     evaluations: int = 0
+    draws: ShardDraws | None = None  # None: there is no such net
 
 
 def build_replay_window(
@@ -175,7 +184,7 @@ def build_replay_window(
         past: The totals at the time when the parent net was trained.
         cores: The number of threads that replay games, which takes most of the time.
     """
-    scanner = ShardScanner(store.folders, key)
+    scanner = ShardScanner(store.folders, key, () if past.draws is None else past.draws.by_shard)
     rows_made = choice.rows_made
     if not rows_made:
         scanner.read_all_manifests()
@@ -198,7 +207,10 @@ def build_replay_window(
         counted_shards = chosen_shards
     counted_games = sum(shard.manifest.counts.games for shard in counted_shards)
     counted_samples = sum(shard.rows for shard in counted_shards)
+    spent_draws = None if rows_made or past.draws is None else past.draws.count_from(scanner.found)
     return ReplayWindow(
+        form="ringrift.window/1" if spent_draws is None else "ringrift.window/2",
+        spent_draws=spent_draws,
         config_key=str(key),
         rules_digest=RULES_DIGEST,
         shards=tuple(_to_window_shard(shard, validator.duplicates[shard.sha256]) for shard in chosen_shards),

@@ -2,19 +2,22 @@
 
 import fcntl
 import json
+import os
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
+from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import exists, read_bounded, write_atomic
+from ringrift_core.storage import exists, make_folder, read_bounded, write_atomic
 
 RUN_FILE = "run.json"
 WINDOW_FILE = "window.json"
 STATE_FILE = "state.pt"
 CANDIDATE_FILE = "candidate.pth"
-LOCK_FILE = "lock"
+LOCK_FILE = "lock"  # held by the process that trains
+COMMAND_LOCK_FILE = "command.lock"  # held by `ringrift train`, which also works in the folder before and after it
 METRICS_FILE = "train.jsonl"  # losses
 SAVED_FILE = "saved.json"  # the step of the saved state, for readers that do not load the state
 SAVED_FORMAT = "ringrift.saved-step/1"
@@ -86,17 +89,36 @@ def read_saved_step(folder: Path) -> int:
 
 
 @contextmanager
-def lock_run_folder(folder: Path) -> Iterator[None]:
-    """Lock a run's folder until the block or the process ends. Raises StorageError if it is already locked."""
+def lock_run_folder(folder: Path, name: str = LOCK_FILE) -> Iterator[None]:
+    """Create a run's folder, and lock it until the block or the process ends. Raises StorageError if it is locked.
+
+    The lock's file is removed afterwards, and so are the new folders if they are still empty.
+    """
+    new_folders = list(takewhile(lambda path: not exists(path), (folder, *folder.parents)))
+    make_folder(folder)
+    path = folder / name
     try:
-        lock = (folder / LOCK_FILE).open("w", encoding="utf-8")
+        lock = path.open("w", encoding="utf-8")
     except OSError as error:
-        raise StorageError(f"{folder / LOCK_FILE}: cannot be written ({error.strerror})") from error
+        raise StorageError(f"{path}: cannot be written ({error.strerror})") from error
     with lock:
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except OSError:
+        if not _try_lock(lock.fileno(), path):
             raise StorageError(
                 f"{folder}: another process is training in this folder: wait for it, or choose another folder"
-            ) from None
-        yield
+            )
+        try:
+            yield
+        finally:
+            with suppress(OSError):
+                path.unlink()
+                for new_folder in new_folders:
+                    new_folder.rmdir()
+
+
+def _try_lock(descriptor: int, path: Path) -> bool:
+    """Lock an open file. Fails too if its previous holder has just removed it, since that lock would exclude nobody."""
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        return os.path.samestat(os.fstat(descriptor), path.stat())
+    except OSError:
+        return False

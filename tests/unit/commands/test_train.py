@@ -14,10 +14,11 @@ from ringrift_core.commands.bench import train
 from ringrift_core.commands.bench import train as bench
 from ringrift_core.commands.bench.train import PrecisionThreadsSpeed, doubling_counts, tuning_report
 from ringrift_core.commands.train import default_threads, format_progress, format_summary, run_train_command
-from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.errors import PreconditionError, RulesError, StorageError
 from ringrift_core.nn.autotune.speed_measurement import TunedSettings
 from ringrift_core.nn.instructions import detect_cpu_instruction_sets
-from tests.support.builders.training_shards import KEY, games, shard, spec
+from ringrift_core.training.run_files.run_folder import COMMAND_LOCK_FILE, lock_run_folder
+from tests.support.builders.training_shards import KEY, build_window, games, shard, spec
 
 
 class FakeWorkers:
@@ -43,6 +44,7 @@ WINDOW = {
     "shards": 2,
     "rows": 90,
     "rows_total": 100,
+    "spent_draws": 350,
     "refused": [{"file": "x.npz", "reason": "damaged"}],
 }
 DONE = {
@@ -111,6 +113,63 @@ def test_a_run_keeps_its_root_share_unless_one_is_given(tmp_path, workers, optio
     words = ["train", str(tmp_path), "--game", KEY, "--size", "nano", "--out", str(tmp_path), *options]
     assert CliRunner().invoke(app, words).exit_code == 0
     assert workers.last[0][0].root_share == expected
+
+
+def begin_run(tmp_path: Path, *, is_finished: bool) -> dict[str, Any]:
+    """Leave the files of a run on one shard, and return its options."""
+    shard(tmp_path / "data", games(count=4))
+    (tmp_path / "run").mkdir()
+    (tmp_path / "run/run.json").write_text('{"spec": {"seed": 1}}')
+    (tmp_path / "run/window.json").write_bytes(build_window(tmp_path / "data").to_json())
+    if is_finished:
+        (tmp_path / "run/candidate.pth").touch()
+    return asked(tmp_path, data=(tmp_path / "data",))
+
+
+def test_a_finished_run_says_so_and_is_refused_for_more_games(tmp_path, workers, capsys):
+    options = begin_run(tmp_path, is_finished=True)
+    workers.reports = (WINDOW, {"event": "resumed", "step": 6, "steps": 6}, DONE)
+    assert run_train_command(dict(options), seed=None, processes=1, as_json=False) == 0
+    assert "nothing was trained" in capsys.readouterr().out
+    shard(tmp_path / "data", games(count=4, seed=2))
+    with pytest.raises(PreconditionError, match=r"already finished, and games were added.*another --out"):
+        run_train_command(options, seed=None, processes=1, as_json=False)
+
+
+@pytest.mark.parametrize("is_finished", [False, True])
+def test_a_run_never_stands_in_for_one_on_other_data(tmp_path, workers, is_finished):
+    options = begin_run(tmp_path, is_finished=is_finished) | {"data": (tmp_path,)}
+    with pytest.raises(PreconditionError, match="lack 1 of its 1 shards"):
+        run_train_command(options, seed=None, processes=1, as_json=False)
+
+
+def test_a_resumed_run_says_where_it_continues_and_what_it_leaves_out(tmp_path, workers, capsys):
+    options = begin_run(tmp_path, is_finished=False)
+    shard(tmp_path / "data", games(count=4, seed=2))
+    workers.reports = (WINDOW, {"event": "resumed", "step": 3, "steps": 6}, DONE)
+    run_train_command(options, seed=None, processes=1, as_json=True)
+    output = capsys.readouterr()
+    assert json.loads(output.out).items() >= {"resumed_at": 3, "already_finished": False}.items()
+    assert all(text in " ".join(output.err.split()) for text in ("at step 3 of 6", "leaves them out"))
+
+
+@pytest.mark.parametrize(("steps", "is_told"), [(5, True), (18, False)])
+def test_a_run_says_when_used_games_shorten_it(tmp_path, workers, capsys, steps, is_told):
+    workers.reports = (WINDOW, {"event": "device", "step": 0, "steps": steps}, DONE)
+    run_train_command(asked(tmp_path, batch=10), seed=1, processes=1, as_json=True)
+    assert ("steps instead of 18" in capsys.readouterr().err) == is_told
+
+
+def test_a_second_command_leaves_the_linked_shards_of_the_first_alone(tmp_path, workers):
+    shard(tmp_path / "node/data/shards" / KEY, games(count=4))
+    link = tmp_path / "run/shard-snapshot/link"
+    link.parent.mkdir(parents=True)
+    link.touch()
+    with lock_run_folder(tmp_path / "run", COMMAND_LOCK_FILE):
+        words = f"train --data-dir {tmp_path}/node --game {KEY} --size nano --out {tmp_path}/run"
+        result = CliRunner().invoke(app, words.split())
+    assert "another process is training" in f"{result.stderr} {result.exception}"
+    assert list(link.parent.iterdir()) == [link]
 
 
 def test_a_new_run_draws_a_seed(tmp_path, workers, capsys):

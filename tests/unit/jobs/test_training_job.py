@@ -25,16 +25,18 @@ from ringrift_core.nn.autotune.speed_measurement import TunedSettings
 from ringrift_core.nn.formats.checkpoint import Checkpoint, load_checkpoint, save_checkpoint
 from ringrift_core.nn.net import Net
 from ringrift_core.players.names import EXPERT_V1, expert_net_path
+from ringrift_core.selfplay.shard_io import read_manifest
+from ringrift_core.selfplay.shard_merge import _write_merged
 from ringrift_core.training import autotune
 from ringrift_core.training.autotune import TrainingStepBenchmark, TuningOptions
 from ringrift_core.training.loading.tensors import BatchTensorBuilder
 from ringrift_core.training.replay_window.window_builder import read_window
-from ringrift_core.training.run_files.run_folder import parse_immutable_settings
+from ringrift_core.training.run_files.run_folder import lock_run_folder, parse_immutable_settings
 from ringrift_core.training.run_files.train_state import read_train_state, write_train_state
 from ringrift_core.training.stages import BUNDLED_DRAWS
 from ringrift_core.training.trainer import Trainer
 from tests.support.builders import training_shards
-from tests.support.builders.training_shards import KEY, build_window, games, shard, train
+from tests.support.builders.training_shards import KEY, build_window, count_samples, games, shard, train
 from tests.unit.nn.formats.test_saved_formats import write_overflowing
 from tests.unit.nn.positions import encoded, random_positions
 
@@ -103,6 +105,7 @@ def test_a_run_writes_a_candidate_with_its_lineage(tmp_path, data):
         "games_total": 40,
         "evaluations": 4321,
         "newest_at": "2026-01-31T12:00:00+00:00",
+        "shard_draws": {"total": 96, "by_shard": {window.shards[0].stem: 96}},
     }
     record = dict(made.head.train)
     validation = record.pop("validation")
@@ -200,6 +203,38 @@ def test_what_ancestors_have_drawn_counts_against_the_rows(tmp_path, data):
     with pytest.raises(RulesError, match=r"allow 0 more steps at batch size 64: .* seen \d+ samples"):
         train(again)
     assert_nothing_begun(again.out)
+
+
+@pytest.mark.parametrize("kept", ["none", "shard", "merged shard"])
+def test_only_the_shards_that_a_lineage_has_read_count_as_used(tmp_path, kept):
+    old = [shard(tmp_path / "old", games(count=20, seed=seed)) for seed in (1, 2)]
+    first = spec(tmp_path / "old", tmp_path / "1", batch=64, steps=4, passes=0.5)
+    train(first)
+    first_share = count_samples(old[0]) / count_samples(*old)
+    shard(tmp_path / "new", games(count=20, seed=5))
+    if kept == "shard":
+        shard(tmp_path / "new", games(count=20, seed=1))
+    elif kept == "merged shard":
+        merged = _write_merged(tmp_path / "old", [read_manifest(path) for path in old])
+        for path in merged.parent.glob(f"{merged.stem}.*"):
+            shutil.copy(path, tmp_path / "new")
+    used = {"none": 0, "shard": 4 * 64 * first_share, "merged shard": 4 * 64}[kept]
+
+    second = spec(tmp_path / "new", tmp_path / "2", parent=first.out / "candidate.pth", batch=16, steps=0, passes=0.5)
+    window, *_, stopped = train(second, stop_at=1)
+    assert window["spent_draws"] == pytest.approx(used, abs=1)
+    assert stopped["steps"] == (window["rows_total"] // 2 - window["spent_draws"]) // 16
+    shard(tmp_path / "new", games(count=20, seed=2))
+    assert train(second, stop_at=1)[-1]["steps"] == stopped["steps"], "a resumed run keeps its plan"
+
+
+def test_a_run_that_is_refused_by_the_lock_writes_nothing(tmp_path, data):
+    asked = spec(data, tmp_path)
+    with lock_run_folder(tmp_path):
+        before = listing(tmp_path)
+        with pytest.raises(StorageError, match="another process is training"):
+            train(asked)
+        assert listing(tmp_path) == before
 
 
 def test_a_net_from_elsewhere_begins_with_the_rows_here(tmp_path, data):

@@ -33,5 +33,18 @@ def test_a_folder_takes_one_process_at_a_time(tmp_path):
 
 
 def test_a_folder_that_cannot_be_locked_is_an_error(tmp_path):
-    with pytest.raises(StorageError, match="cannot be written"), lock_run_folder(tmp_path / "missing"):
+    (tmp_path / "lock").mkdir()
+    with pytest.raises(StorageError, match="cannot be written"), lock_run_folder(tmp_path):
+        pass
+
+
+def test_a_run_that_has_written_nothing_leaves_no_new_folder(tmp_path):
+    with lock_run_folder(tmp_path / "runs/1", "outer"), lock_run_folder(tmp_path / "runs/1"):
+        pass
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_a_lock_on_a_file_that_was_just_removed_does_not_count(tmp_path, monkeypatch):
+    monkeypatch.setattr("fcntl.flock", lambda *_: (tmp_path / "lock").unlink())
+    with pytest.raises(StorageError, match="another process"), lock_run_folder(tmp_path):
         pass
