@@ -81,6 +81,8 @@ export interface ServedPlayer {
   vs_bundled?: BundledNetResult | null;
   /** Until a champion is rated, this describes its latest rated predecessor. */
   weaker_than_bundled?: boolean;
+  /** Why the web game may use a champion that has no `vs_bundled` yet. */
+  approved_by?: 'gate' | 'owner' | null;
 }
 
 /** A ply as text and as action ids. */

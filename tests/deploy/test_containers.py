@@ -5,6 +5,7 @@ import re
 import shutil
 import subprocess
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import yaml
@@ -58,6 +59,16 @@ def test_compose_nodes_advertise_the_names_that_their_peers_use(project):
 def test_compose_refuses_to_start_without_tokens():
     with pytest.raises(AssertionError, match=r"set it in \.env"):
         specs.render_compose(variables={})
+
+
+def test_the_move_server_follows_a_read_only_folder_and_accepts_only_this_machine():
+    service = specs.render_compose("compose.serve.yaml", variables={**specs.DOT_ENV, "CHAMPIONS": "/srv/champions"})[
+        "services"
+    ]["serve"]
+    options = parse_options(SimpleNamespace(command=[*service["entrypoint"], *service["command"]]))
+    mount = service["volumes"][0]
+    assert ([mount["target"]], mount["source"], mount["read_only"]) == (list(options["follow"]), "/srv/champions", True)
+    assert [port["host_ip"] for port in service["ports"]] == ["127.0.0.1"]
 
 
 def test_the_gpu_override_builds_one_node_with_cuda():

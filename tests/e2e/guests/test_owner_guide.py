@@ -9,6 +9,7 @@ import json
 import os
 import re
 import shlex
+import shutil
 import signal
 import subprocess
 from contextlib import contextmanager
@@ -32,6 +33,7 @@ from tests.tidy import ROOT
 GUIDE = ROOT / "docs/guide/stronger-players.md"
 INSTALLATION = ["deploy/install_programs.sh .venv .", ". .venv/bin/activate"]  # The test's environment replaces these.
 DATA = Path("data")
+SERVER_FOLDER = "/srv/champions"
 
 
 def test_the_guide_leads_from_a_budget_to_moves_in_the_web_game(tmp_path, monkeypatch):
@@ -70,16 +72,18 @@ def read_commands(monkeypatch):
         program, *arguments = shlex.split(line, comments=True)
         if program == "export":
             monkeypatch.setenv(arguments[0].removesuffix("=..."), KEY)
-        else:
+        elif program != "rsync":  # `check_served_moves` copies the folder instead
             assert program == "ringrift"
-            assert str(DATA) in arguments, "without the folder, a command would call the default port"
+            assert {str(DATA), SERVER_FOLDER} & set(arguments), (
+                "without a folder, a command would call the default port"
+            )
             commands.append(arguments)
     return commands
 
 
 def follow_guide(commands, cloud):
     market = cloud.market
-    rent, status, report, add_budget, end_all, backup, serve = commands
+    rent, status, report, add_budget, end_all, backup, publish, serve = commands
 
     assert "blocked:" not in run_command([*rent, "--dry-run"])
     assert not market.every
@@ -108,17 +112,18 @@ def follow_guide(commands, cloud):
         run_command(backup)
 
     assert suggestion in "".join(run_command(report).split())
-    check_served_moves(serve)
+    run_command(publish)
+    check_served_moves(serve, shutil.copytree(publish[1], "copy"))
 
 
-def check_served_moves(arguments):
-    command, *options = arguments
-    assert command == "serve"
-    with ForkedServeProcess(*options, "--workers", "1") as server:
+def check_served_moves(arguments, copy):
+    assert arguments == ["serve", "--follow", SERVER_FOLDER]
+    with ForkedServeProcess("--follow", os.path.abspath(copy), "--workers", "1") as server:
         code, response = server.ask("/ai/move", WebGame(Game.start("hex8_2p")).build_request(9))
+        assert server.ask("/players")[1]["games"]["hex8_2p"]["champion"]["vs_bundled"]["games"] == 0
     assert code == 200
     assert response["move"]
-    assert response["nn_model_id"].startswith("champion-")
+    assert response["nn_model_id"] == "expert-v3"
 
 
 def run_command(arguments):
