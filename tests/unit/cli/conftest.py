@@ -110,6 +110,6 @@ def stopped_cluster(node, monkeypatch, tmp_path):
     """The state that commands look up in `tmp_path`, where no node is running."""
     cluster = single_node()
     NodeFolder(tmp_path).log.mkdir()
-    for module in ("cluster_lookup", "node_commands.rent_preview"):
+    for module in ("stored_node", "node_commands.rent_preview"):
         monkeypatch.setattr(f"p2p.cli.{module}.read_stopped_node_state", lambda _: (cluster.state, 1, ()))
     return cluster
