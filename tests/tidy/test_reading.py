@@ -7,8 +7,7 @@ import pytest
 from tests.tidy import PACKAGES, ROOT, sources
 
 VAGUE_NAMES = {"it", "found"}
-RELEASED_SIGNATURES = {"of", "record_search", "recover_as_new_cluster"}  # these have a released parameter `found`
-CHECKED_TYPES = {ast.Assign, ast.Call, ast.ClassDef, ast.Expr, ast.FunctionDef, ast.IfExp, ast.Name, ast.arg}
+CHECKED_TYPES = {ast.Assign, ast.Call, ast.ClassDef, ast.Expr, ast.IfExp, ast.Name, ast.arg}
 
 
 def is_parallel_assignment(node):
@@ -50,14 +49,12 @@ def checked_nodes(text):
 
 
 def objections(text):
-    """With their line numbers. Names that may be stored or released are left out: fields, and a few parameters."""
+    """With their line numbers. Fields are left out, because their names may be stored."""
     exempt = set()
     lines = []
     for node in checked_nodes(text):
         if isinstance(node, ast.ClassDef):
             exempt.update(member.target for member in node.body if isinstance(member, ast.AnnAssign))
-        elif isinstance(node, ast.FunctionDef) and node.name in RELEASED_SIGNATURES:
-            exempt.update(node.args.args)
         elif node not in exempt and (advice := objection(node)):
             lines.append(f"{node.lineno}: {advice}")
     return lines
@@ -76,7 +73,7 @@ def test_each_statement_does_one_thing_and_locals_say_what_they_hold():
         ("start() if idle else stop()", "action = start if idle else stop"),
         ("sign = 1 if won else 0 if drawn else -1", "sign = 1 if won else -1"),
         ("ids = [it.id for it in jobs]", "ids = [job.id for job in jobs]"),
-        ("def first(found): ...", "def of(found): ..."),
+        ("def first(found): ...", "def first(jobs): ..."),
         ("class Search:\n    found = 0", "class Search:\n    found: int = 0"),
     ],
 )
