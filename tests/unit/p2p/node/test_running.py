@@ -62,7 +62,6 @@ class FakeServer:
             local=FakeLocalNode(folder),
             pipeline=SimpleNamespace(supervisor=SimpleNamespace(ended=wait_forever)),
             lifecycle=SimpleNamespace(raise_when_removed=wait_forever, hand_over_on_preemption=self.hand_over),
-            upgrade=SimpleNamespace(raise_when_outdated=wait_forever),
             addresses=SimpleNamespace(moved=asyncio.Event()),
         )
 
