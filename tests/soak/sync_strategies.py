@@ -83,14 +83,14 @@ def wait_until_joined(cluster: ServerCluster) -> None:
 
 
 @contextmanager
-def running(folder: Path, tree: Path, upgraded: dict[str, str]) -> Iterator[ServerCluster]:
-    """Nodes of `tree`, except that the `upgraded` ones run this checkout with the given strategy."""
+def running(folder: Path, tree: Path) -> Iterator[ServerCluster]:
+    """Nodes of `tree`."""
     folder.mkdir(parents=True)
     with servers(folder, {name: f"{'nat' if name == NAT else 'public'}/{RATE}" for name in NAMES}) as cluster:
         cluster.addresses = cluster.addresses[: len(FOUNDERS)]
         for names in (FOUNDERS, NAMES.removeprefix(FOUNDERS)):
             for name in names:
-                start(cluster, name, *((ROOT, f"exchange.strategy={upgraded[name]}") if name in upgraded else (tree,)))
+                start(cluster, name, tree)
             wait_until_joined(cluster)
         deliver(cluster, "warm-up")
         yield cluster
@@ -180,7 +180,7 @@ def check_traffic(strategy: str, delivery: Delivery) -> Iterator[str]:
 
 
 def check_strategies(folder: Path) -> Iterator[str]:
-    with running(folder / "strategies", ROOT, {}) as cluster:
+    with running(folder / "strategies", ROOT) as cluster:
         for restart in (False, True):
             for strategy in STRATEGIES:
                 if restart:
@@ -198,7 +198,7 @@ def check_strategies(folder: Path) -> Iterator[str]:
 def check_baseline(folder: Path) -> Iterator[str]:
     seconds, copies = {}, {}
     for label, tree in (("baseline", export(BASELINE, folder)), ("default", ROOT)):
-        with running(folder / label, tree, {}) as cluster:
+        with running(folder / label, tree) as cluster:
             deliveries = [deliver(cluster, label) for _ in range(ROUNDS)]
         seconds[label] = median(delivery.seconds for delivery in deliveries)
         copies[label] = min(delivery.copies_sent[delivery.leader] for delivery in deliveries)

@@ -141,7 +141,6 @@ def test_every_module_is_used():
         "p2p.doctor.gpu.bare_net",
         "p2p.doctor.gpu.rental_check",
         "p2p.local_cluster.tether",
-        "p2p.rollout.rollback_check",
         "ringrift.pettingzoo",
         "ringrift_core.cuda.compiler",
         "ringrift_core.evaluation.book_maker",

@@ -20,7 +20,6 @@ from managers.jobs.gpu.memory_ledger import (
     estimate_training_bytes,
     required_gpu_bytes,
 )
-from managers.jobs.gpu.memory_ledger import GIB as GIB  # noqa: PLC0414 - released under this module
 from managers.jobs.gpu.one_gpu_limit import OneGpuLimit, has_crashed_or_hung
 from managers.jobs.memory_budget import MemoryBudget, gpu_selfplay_budget
 from managers.machine.gpu_probe import Gpu

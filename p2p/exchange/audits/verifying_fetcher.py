@@ -1,6 +1,6 @@
 """VerifyingShardFetcher: fetches shards for this node, and verifies those that only guests hold before storing them.
 
-The shard of a guest that is not audited (policy_sync.py) is stored, listed, trained on and counted only
+The shard of a guest that is not audited (audit_policy.py) is stored, listed, trained on and counted only
 after a node that is not a guest has replayed its games: the one that takes the first replica
 (placement.py); the others copy it from there. A shard must match a job, and a merged one must consist of
 parts that were checked. A guest whose shard fails the check is logged and blocked for a while.

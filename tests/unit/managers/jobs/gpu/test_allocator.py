@@ -5,7 +5,8 @@ from dataclasses import replace
 import pytest
 
 from managers.deciders.scheduling.job_resources import job_devices_max
-from managers.jobs.gpu.allocator import COOLDOWN_S, GIB, PREEMPTION_S, GpuAllocator, HostShare, describe_device_mismatch
+from managers.jobs.gpu.allocator import COOLDOWN_S, PREEMPTION_S, GpuAllocator, HostShare, describe_device_mismatch
+from managers.jobs.gpu.memory_ledger import GIB
 from managers.jobs.memory_budget import MemoryBudget
 from managers.machine.gpu_probe import Gpu
 from tests.support.builders.cluster_state import A, canary, selfplay, training

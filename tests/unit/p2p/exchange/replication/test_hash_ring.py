@@ -21,7 +21,7 @@ def test_each_of_a_thousand_nodes_keeps_one_other_and_reads_three_lists():
 
 
 @pytest.mark.parametrize("kinds", [{"draining": SOME}, {"guests": SOME, "spot": SOME}, {"on_ring": NODES - SOME}])
-def test_draining_nodes_guests_and_older_versions_have_a_keeper_but_are_none(kinds):
+def test_draining_nodes_guests_and_nodes_off_the_ring_have_a_keeper_but_are_none(kinds):
     found = keepers(**kinds)
     assert set(found) == NODES
     assert SOME.isdisjoint(found.values())
@@ -40,5 +40,5 @@ def test_a_guest_keeps_the_copies_of_the_only_other_node():
     assert set(found.values()) == {"n0"}
 
 
-def test_the_first_upgraded_node_still_reads_all_lists():
+def test_the_only_node_on_a_ring_still_reads_all_lists():
     assert LiveNodes("n0", NODES, on_ring=frozenset({"n0"})).polled_neighbours == NODES - {"n0"}
