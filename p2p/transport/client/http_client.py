@@ -20,7 +20,6 @@ from aiohttp.client_proto import ResponseHandler
 from aiohttp.client_reqrep import ConnectionKey
 from yarl import URL
 
-from managers.state.cluster_state import SCHEMA
 from p2p.auth.lanes import Lane
 from p2p.auth.release_check import NODE_USER_AGENT
 from p2p.transport.dns_resolver import RESOLVER
@@ -38,8 +37,8 @@ RELAYED_PORT = 0  # placeholder in the address of a node that is reached through
 LINE_BYTES_MAX = 8190  # longest header line of a response
 CLOSE_S = 1.0  # how long a WebSocket waits for the other end's close frame
 NOT_OPEN = "requests must be sent inside an HttpClient context"
-# Without the schema, a node that is older than this one would advise its owner to upgrade this one.
-HEADERS = {"Accept-Encoding": "identity", "User-Agent": NODE_USER_AGENT, "X-RingRift-Schema": str(SCHEMA)}
+# Without a high enough schema, a node that is older than this one would advise its owner to upgrade this one.
+HEADERS = {"Accept-Encoding": "identity", "User-Agent": NODE_USER_AGENT, "X-RingRift-Schema": "5"}
 
 
 class BodyTooLargeError(aiohttp.ClientPayloadError):
