@@ -342,7 +342,8 @@ class TokenlessNode:
         return b"an error"
 
     async def handle(self, locality=ConnectionLocality.LOOPBACK, cookies=(), grant=None):
-        request = FakeRequest("POST", "/admin/halt", cookies=cookies)
+        # The header is a web server's password, which must not go to the leader in place of a token.
+        request = FakeRequest("POST", "/admin/halt", cookies=cookies, headers={"Authorization": "Basic YTpi"})
         request.update({PEER: SimpleNamespace(kind=locality), GRANT: grant})
         forwarder = leader_forwarder.LeaderForwarder(self, self, cluster=self)
         return await forwarder.wrap_handler(None, leader_forwarder.ForwardedBodyRewriters(error=self.mark_as_error))(
