@@ -6,7 +6,7 @@ from managers.deciders.audit.valid_ratings import with_valid_ratings
 from managers.deciders.learning.rating_scheduler import RatingScheduler, choose_links
 from managers.deciders.scheduling.node_selector import NodeSelector
 from managers.rental.spending_history import SpendingHistory
-from managers.rental.view_builder import FIRST_ELO, RenterObservations, build_cluster_view
+from managers.rental.view_builder import RenterObservations, build_cluster_view
 from managers.report.learning.listings import list_elo_rows
 from managers.report.summary.builder import build_summary
 from managers.report.summary.inputs import SummaryInputs
@@ -76,11 +76,11 @@ def test_an_invented_gain_earns_no_money_and_is_not_shown(cluster):
         view = build_cluster_view(cluster.state, SETTINGS, RenterObservations())
         status = build_status(cluster)
         summary = build_summary(SummaryInputs(cluster.state, SETTINGS, status, None, SpendingHistory()))
-        return view.elo + FIRST_ELO, status.games[0].champion.elo, len(summary.games[0].curve)
+        return view.progress[GAME].is_champion_unrated, status.games[0].champion.elo, len(summary.games[0].curve)
 
-    assert observe() == (TOP_ELO + 400, TOP_ELO + 400, 2)
+    assert observe() == (False, TOP_ELO + 400, 2)
     withdraw(cluster)
-    assert observe() == (TOP_ELO - 200, None, 0)
+    assert observe() == (True, None, 0)
 
 
 def queue_rating(cluster):
