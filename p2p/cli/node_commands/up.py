@@ -77,9 +77,7 @@ def up(
     shared_options = SharedNodeOptions(profile, config, games, setting_overrides)
     with lock_cluster_folder(node.data_dir.absolute()):
         require_free_ports(plans)
-        ensure_cluster_token(plans[0].token_file)
-        share_spending_token(plans)
-        ensure_certificate(plans[0])
+        ensure_secrets(plans)
         for leftover in find_unused_node_folders(plans):
             note = f"note: {leftover} is left over from a larger cluster and was not started; use --nodes to start it"
             typer.echo(note, err=True)
@@ -149,6 +147,13 @@ def require_free_ports(plans: "tuple[NodeLaunchPlan, ...]") -> None:
             f"cannot listen on {', '.join(failures)}: another node or cluster may be using the port, or one that "
             "was killed is still shutting down; stop it, or choose another --port"
         )
+
+
+def ensure_secrets(plans: "Sequence[NodeLaunchPlan]") -> None:
+    """Create the tokens and the certificate that the nodes share."""
+    ensure_cluster_token(plans[0].token_file)
+    share_spending_token(plans)
+    ensure_certificate(plans[0])
 
 
 def ensure_cluster_token(path: Path) -> None:
