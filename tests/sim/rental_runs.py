@@ -172,8 +172,7 @@ def main() -> int:
     parser.add_argument("--first", type=int, default=0)
     parser.add_argument("--processes", type=int, default=os.cpu_count())
     options = parser.parse_args()
-    logging.disable()
-    with ProcessPoolExecutor(options.processes) as pool:
+    with ProcessPoolExecutor(options.processes, initializer=logging.disable) as pool:
         failures = [it for it in pool.map(attempt, range(options.first, options.first + options.seeds)) if it]
     print("\n".join([*failures, f"{options.seeds} runs, {len(failures)} failures"]))
     return bool(failures)
