@@ -75,7 +75,10 @@ class RentedNight:
         content = {"rental": dict(self._rental), "node": {"node_id": OWNER, "port": self.cluster.ports[OWNER]}}
         for key, value in map(parse_override, (*self.cluster.settings, COMPUTES, *settings)):
             section, _, name = key.partition(".")
-            content.setdefault(section, {})[name] = value
+            if name:
+                content.setdefault(section, {})[name] = value
+            else:
+                content[key] = list(value) if isinstance(value, tuple) else value
         file = self.cluster.folder / "rent.yaml"
         file.write_text(yaml.safe_dump(content))
         self.cluster.machines[""].environment = dict(environment)

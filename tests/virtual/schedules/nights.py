@@ -36,7 +36,9 @@ AIM_S = 120.0  # the longest wait for the moment of a fault
 HEALING_S = 420.0  # for the invariants to hold after the last repair; audits take some minutes
 SMALL_BUDGET_DOLLARS = (0.25, 0.45)  # runs out within the night
 HIDDEN_GB_PER_HOUR = 300.0  # with a large budget; a small one gets what its reserve is documented to cover
-VERDICT_S = 420.0  # the longest wait for the first verdict on a trained net
+# With all twelve games, the first net is tested only after seven minutes without a fault.
+GAMES = ("profile=improve", "games=[hex8_2p, square8_3p, square8_4p]")
+VERDICT_S = 300.0  # the longest wait for the first verdict on a trained net
 NO_VERDICT = "no verdict"
 
 logger = logging.getLogger(__name__)
@@ -139,7 +141,7 @@ class NightSchedule(Schedule):
 
     def start_node(self, name):
         if name == OWNER:
-            self.night.rent(self.budget, *self.settings, environment=self._environment)
+            self.night.rent(self.budget, *GAMES, *self.settings, environment=self._environment)
         else:
             self.night.machines.restart_node(name)
 
