@@ -1,7 +1,7 @@
 """PlayProcessClient: the child process that replays recorded games and plays with people (ringrift_core/play).
 
-The process is started for the first request and stopped when none has arrived for a while. If it fails, the games in
-progress are lost and the next request starts another one. Nothing here blocks the event loop.
+The process is started for the first request and stopped when none has arrived for a while. If it fails, the next
+request starts another one, which loads the games in progress from their files. Nothing here blocks the event loop.
 """
 
 import asyncio
@@ -31,7 +31,8 @@ CHECK_S = 10.0  # interval between checks whether the process is idle or hanging
 HANG_S = 90.0  # the process is restarted if one response takes longer
 WAITING_MAX = 64  # limit on requests that wait for a response
 END_S = 5.0
-ARCHIVE_REQUESTS = frozenset({"games", "live", "game", "against", "lesson", "study"})  # not about a game in play
+# The requests that are not about one game in progress.
+ARCHIVE_REQUESTS = frozenset({"games", "live", "game", "against", "lesson", "study", "sessions"})
 
 logger = logging.getLogger(__name__)
 
@@ -138,7 +139,7 @@ class PlayProcessClient:
             except TimeoutError:
                 now = time.monotonic()
                 if self._pending and now - self._responded_at > HANG_S:
-                    raise StorageError("the game server hung and was restarted; start a new game") from None
+                    raise StorageError("the game server hung and was restarted; try again") from None
                 if not self._pending and now > self._ends_at:
                     return
                 continue
@@ -149,7 +150,7 @@ class PlayProcessClient:
                 status, size = map(int, header.split())
                 content = await reader.readexactly(size)
             except ValueError, asyncio.IncompleteReadError, ConnectionError:
-                reason = f"the game server failed, and games in progress are lost; see {self._log}"
+                reason = f"the game server failed; try again, or see {self._log}"
                 raise StorageError(reason) from None
             self._responded_at = time.monotonic()
             response = self._pending.popleft().response

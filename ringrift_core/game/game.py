@@ -122,6 +122,8 @@ class Game:
             "n": len(self._record),
             "hash": f"{self.hash():016x}",
         }
+        if end.get("r") == "resigned" and not self.over:  # the position does not show who gave up
+            del actual_end["r"], actual_end["w"]
         for key, value in actual_end.items():
             if key in end and coerce_int(end[key]) != value:
                 raise RulesError(

@@ -41,7 +41,7 @@ HTTP_STATUS_BY_ERROR: Mapping[type[RingriftError], int] = {
     RulesError: 400,
 }  # all others: 503
 # The kernels that a request needs. Requests that are not listed need all of them.
-KERNELS_BY_REQUEST = {"games": None, **dict.fromkeys(("live", "game", "lesson"), KernelSet.REPLAY)}
+KERNELS_BY_REQUEST = {"games": None, "sessions": None, **dict.fromkeys(("live", "game", "lesson"), KernelSet.REPLAY)}
 
 logger = logging.getLogger(__name__)
 
@@ -118,32 +118,36 @@ class PlayRequestHandler:
         participants = [SessionPlayer(agent["who"], api.SeatInfo.model_validate(agent["row"])) for agent in agents]
         return self.sessions.start_game(game, participants, plies, hints_by)
 
+    def do_sessions(self) -> BaseModel:
+        """List the games in progress."""
+        return api.LiveGamesResponse(games=self.sessions.list_games())
+
     def do_state(self, table: str, first: int) -> BaseModel:
         """Return the state of a session, with its plies from `first` on."""
         return self.sessions.state(table, first)
 
-    def do_ply(self, table: str, text: str) -> BaseModel:
+    def do_ply(self, table: str, text: str, changes: int | None = None) -> BaseModel:
         """Play a ply."""
-        return self.sessions.play(table, text)
+        return self.sessions.play(table, text, changes)
 
-    def do_undo(self, table: str) -> BaseModel:
+    def do_undo(self, table: str, changes: int | None = None) -> BaseModel:
         """Take back a choice."""
-        return self.sessions.undo_last_choice(table)
+        return self.sessions.undo_last_choice(table, changes)
 
-    def do_takeback(self, table: str) -> BaseModel:
+    def do_takeback(self, table: str, changes: int | None = None) -> BaseModel:
         """Take back a turn."""
-        return self.sessions.undo_last_turn(table)
+        return self.sessions.undo_last_turn(table, changes)
 
-    def do_resign(self, table: str) -> BaseModel:
+    def do_resign(self, table: str, changes: int | None = None) -> BaseModel:
         """Give up a game."""
-        return self.sessions.resign(table)
+        return self.sessions.resign(table, changes)
 
-    def do_hint(self, table: str) -> BaseModel:
+    def do_hint(self, table: str, changes: int | None = None) -> BaseModel:
         """Search the present position."""
-        return self.sessions.hint(table)
+        return self.sessions.hint(table, changes)
 
     def do_save(self, table: str) -> BaseModel:
-        """Save a finished game."""
+        """Return the record of a finished game."""
         return self.sessions.save_finished_game(table)
 
     def do_end(self, table: str) -> BaseModel:

@@ -48,6 +48,7 @@ class GameReplay:
             self.game = Game.start(start, swap=swap)
         self.plies: list[api.PlyDetails] = []
         self.choices: list[UnforcedDecision] = []
+        self.continued_at = 0  # number of plies that come from another game
         self._state = self.game.row  # the state before the unfinished ply
         self._findings: SearchSummary | None = None  # the first search result of the unfinished ply
         self._is_mid_ply = False  # whether the last decision left its ply unfinished

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.gate.gauntlet_result import FOLDER, read_gauntlet
+from ringrift_core.evaluation.gate.gauntlet_result import FOLDER, GauntletResult, read_gauntlet
 from ringrift_core.evaluation.matches.match_file import StoredGame, StoredMatch, read_match
 from ringrift_core.game.ply_descriptions import describe_ply
 from ringrift_core.play import schemas as api
@@ -33,14 +33,27 @@ def find_gauntlet_match(results: Path, new: str, old: str) -> Path | None:
 
     `results` has a folder for each configuration; the nets are named by the first digits of their digests.
     """
-    matches = []
+    matches = [
+        (result.created_at, results / result.config_key / f"{matchup.match}.json")
+        for result in _iter_gauntlets(results, new)
+        for matchup in result.rows
+        if matchup.agent.sha256.startswith(old)
+    ]
+    return max(matches)[1] if matches else None
+
+
+def list_gauntlet_matches(results: Path, candidate: str) -> list[Path]:
+    """The matches of the latest gauntlet here that tested a net. The arguments are as in `find_gauntlet_match`."""
+    latest = max(_iter_gauntlets(results, candidate), key=lambda result: result.created_at, default=None)
+    return [] if latest is None else [results / latest.config_key / f"{matchup.match}.json" for matchup in latest.rows]
+
+
+def _iter_gauntlets(results: Path, candidate: str) -> Iterator[GauntletResult]:
     for path in results.glob(f"*/{FOLDER}/[!.]*.json"):
         with suppress(StorageError):
             result = read_gauntlet(path)
-            if result.candidate.sha256.startswith(new):
-                matchups = (matchup for matchup in result.rows if matchup.agent.sha256.startswith(old))
-                matches += [(result.created_at, path.parent.parent / f"{matchup.match}.json") for matchup in matchups]
-    return max(matches)[1] if matches else None
+            if result.candidate.sha256.startswith(candidate):
+                yield result
 
 
 def find_decisive_positions(path: Path) -> api.DecisivePositionsResponse:

@@ -200,4 +200,5 @@ def compute_hint(game: Game, engine: PlayEngine, who: str) -> HintResponse:
         says=f"In your place, the computer {'. Then it '.join(ply.says for ply in plies)}. Against itself it would win "
         f"{values[game.player - 1]:.0%} of the games from here.",
         plies=tuple(ply.text for ply in plies),
+        steps=tuple(ply.says for ply in plies),
     )

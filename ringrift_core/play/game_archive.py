@@ -19,6 +19,7 @@ from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.state_vector import END_REASONS
 from ringrift_core.play import schemas as api
 from ringrift_core.play.annotated_replay import GameReplay, build_board_shape, describe_ending, game_rule_thresholds
+from ringrift_core.play.deciding_positions import list_gauntlet_matches
 from ringrift_core.play.game_filter import GamesQuery, matches_query
 from ringrift_core.play.recorded_game import KINDS, LIVE, SUFFIX, GameFile, SearchSummary, read_game
 from ringrift_core.play.schemas import GameMetadata, GameRow
@@ -74,7 +75,8 @@ class GameArchive:
         rows: list[GameRow] = []
         end_cursor = ""
         reads_left = FILES_READ_MAX
-        for source in sorted(self._iter_source_files(query), key=lambda file: -file.at):
+        sources = sorted(self._iter_source_files(query), key=lambda file: -file.at)
+        for source in sources:
             if query.after is not None and source.at > query.after[0]:
                 continue
             if reads_left == 0 or (len(rows) > query.limit and source.at < rows[-1].at):
@@ -83,7 +85,7 @@ class GameArchive:
             if source.path not in self._row_cache:
                 reads_left -= 1
             rows += self._list_matching_games(source, query)
-        return api.paginate_games(rows, end_cursor, query.limit)
+        return api.paginate_games(rows, end_cursor, query.limit, (source.game for source in sources))
 
     def list_live_games(self) -> tuple[GameRow, ...]:
         """The games that jobs of this node play now, with their plies so far."""
@@ -110,6 +112,11 @@ class GameArchive:
         Shards and matches are included only if the query names a net, or if the configuration has no recorded games.
         """
         folders = self._folders
+        if query.gate:
+            for path in list_gauntlet_matches(folders.results, query.model or ""):
+                with suppress(OSError):  # another node has the match
+                    yield GameSourceFile(path.stat().st_mtime, path, path.parent.name, GameArchive._list_match_games)
+            return
         for kind in KINDS if query.kind is None else (query.kind,):
             recorded = list(_scan_folder(folders.games / kind, SUFFIX, None, GameArchive._summarize_game_file))
             yield from recorded
@@ -203,6 +210,7 @@ class GameArchive:
             limits=game_rule_thresholds(replay.game),
             ending=describe_ending(replay.game, meta.reason),
             start={},
+            continued_at=replay.continued_at,
             plies=tuple(replay.plies[first:]),
         )
 
@@ -224,6 +232,7 @@ class GameArchive:
         replay = self._replays.pop(path.name, None)
         if replay is None or tuple(choice.id for choice in replay.choices) != game.choices[: len(replay.choices)]:
             replay = GameReplay(game.config_key)
+        replay.continued_at = game.continued_at
         replay.replay_decisions(game.choices[len(replay.choices) :], game.findings, complete=False)
 
         self._replays[path.name] = replay

@@ -17,6 +17,7 @@ class GamesQuery(NamedTuple):
     plies_min: int = 0
     plies_max: int | None = None
     surprise_min: int = 0  # above 0, games whose surprise is not known are left out
+    gate: bool = False  # only the games of the latest gauntlet that tested `model`
 
 
 def matches_query(row: GameRow, query: GamesQuery) -> bool:

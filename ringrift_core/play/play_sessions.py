@@ -2,6 +2,9 @@
 
 Requests change and show them in the main thread. One other thread computes the decisions of the computer players, each
 from a copy of the position; a decision for a position that has changed meanwhile is dropped.
+
+Every change is written to the game's file, from which it is loaded again after a restart. A game that ends moves to the
+recorded games, under the same id.
 """
 
 from collections.abc import Callable, Sequence
@@ -14,15 +17,15 @@ from typing import NamedTuple
 from ringrift_core.errors import InvalidArgumentError, RingriftError, StorageError
 from ringrift_core.game import Board
 from ringrift_core.game.ply_descriptions import describe_ply, turn_prompt
-from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.game.state_vector import StateVector
 from ringrift_core.play import annotated_replay, recorded_game
 from ringrift_core.play import schemas as api
 from ringrift_core.play.annotated_replay import GameReplay, seat_scores
 from ringrift_core.play.engine import PlayEngine, PositionSnapshot, compute_hint
+from ringrift_core.play.session_files import SessionFile, SessionFiles
 
-SESSIONS_MAX = 32
-IDLE_TIMEOUT_S = 1800.0  # a game without requests for this long may be dropped to make room for a new one
+SESSIONS_MAX = 32  # games in memory
+IDLE_TIMEOUT_S = 1800.0  # a game without requests for this long may be unloaded to make room for another
 PERSON = "person"
 PLY_KINDS: dict[str, api.PlyKind] = {
     "P": "place",
@@ -67,7 +70,8 @@ class PlaySession:
     last_request_at: float
     chosen: list[int] = field(default_factory=list)  # numbers of the plies that people have chosen
     changes: int = 0  # number of changes to the game so far
-    error: str = ""  # why a computer player cannot continue
+    rewinds: int = 0  # how many of them took plies back
+    error: str = ""  # what went wrong in the turn of a computer player, until it has been reported
     saved: api.GameRow | None = None
     resigned: int | None = None  # the seat that gave up
 
@@ -108,12 +112,16 @@ class PlaySession:
 
 
 class PlaySessions:
-    """Holds up to SESSIONS_MAX games. Its methods raise this module's errors, RulesError and StorageError."""
+    """The games of one node. Its methods raise this module's errors, RulesError and StorageError.
+
+    `changes` names the position that a request is meant for; with None, it applies to the present one.
+    """
 
     def __init__(self, node: str, folder: Path, bytes_max: int, engine: PlayEngine, wall: Callable[[], float]) -> None:
-        """Save finished games in `folder`, using up to `bytes_max`. `wall` returns Unix seconds."""
+        """Keep games in `folder`, the finished ones in up to `bytes_max`. `wall` returns Unix seconds."""
         self._node = node
         self._folder = folder
+        self._files = SessionFiles(folder)
         self._bytes_max = bytes_max
         self._engine = engine
         self._wall = wall
@@ -132,87 +140,101 @@ class PlaySessions:
             raise InvalidArgumentError(f"{game} has {replay.game.variant.players} seats, not {len(agents)}")
         for text in plies:
             replay.play_ply(text)
+        replay.continued_at = len(plies)
         replay.play_forced()
 
         seats = replay.game.agent_of_seat  # a swap may be among the plies
         agents = [agents[seats.index(agent)] for agent in sorted(seats)]
         with self._lock:
-            self._evict_idle_if_full()
+            self._make_room()
             session = PlaySession(recorded_game.new_game_id(), replay, agents, hints_by, self._wall())
             self._sessions[session.id] = session
-            return self._queue_move_and_get_state(session, 0)
+            state = self._commit_and_get_state(session, 0)
+            self._files.prune()
+            return state
+
+    def list_games(self) -> tuple[api.GameRow, ...]:
+        """The games in progress, those with the latest moves first. Seats are listed as they were at the start."""
+        rows = (
+            api.GameRow(
+                id=session_id,
+                game=stored.game.config_key,
+                kind="person",
+                node=self._node,
+                at=stored.at,
+                seats=stored.game.agents,
+                winner=None,
+                reason=None,
+                turns=stored.turns,
+                searched=bool(stored.game.findings),
+                plies=stored.plies,
+            )
+            for session_id, stored in self._files.read_all()
+        )
+        with self._lock:
+            return tuple(sorted(rows, key=api.newest_first_key))
 
     def state(self, session_id: str, first: int) -> api.PlayState:
         """The game now, with its plies from `first` on."""
         with self._lock:
             return self._build_play_state(self._get_session(session_id), first)
 
-    def play(self, session_id: str, text: str) -> api.PlayState:
+    def play(self, session_id: str, text: str, changes: int | None = None) -> api.PlayState:
         """Play a person's ply, and the forced ones after it."""
         with self._lock:
-            session = self._require_human_turn(session_id)
+            session = self._require_human_turn(session_id, changes)
             number = len(session.replay.plies)
             session.replay.play_ply(text)
             session.replay.play_forced()
             session.chosen.append(number)
-            return self._queue_move_and_get_state(session, number)
+            return self._commit_and_get_state(session, number)
 
-    def undo_last_choice(self, session_id: str) -> api.PlayState:
+    def undo_last_choice(self, session_id: str, changes: int | None = None) -> api.PlayState:
         """Undo a person's last choice in this turn, and everything that followed."""
         with self._lock:
-            session = self._get_session(session_id)
+            session = self._get_session(session_id, changes)
             if not session.may_undo:
                 raise GameStateError("nothing to undo: finished turns cannot be undone")
-            number = session.chosen.pop()
-            session.replay.rewind_to_ply(number)
-            return self._queue_move_and_get_state(session, number)
+            return self._rewind(session, session.chosen[-1])
 
-    def undo_last_turn(self, session_id: str) -> api.PlayState:
+    def undo_last_turn(self, session_id: str, changes: int | None = None) -> api.PlayState:
         """Undo all choices of the latest turn in which a person made one, and everything that followed."""
         with self._lock:
-            session = self._get_session(session_id)
+            session = self._get_session(session_id, changes)
             if not session.may_take_back:
                 raise GameStateError("there is no turn to take back")
             plies = session.replay.plies
             last_turn = plies[session.chosen[-1]].turn
-            number = next(ply for ply in session.chosen if plies[ply].turn == last_turn)
-            del session.chosen[session.chosen.index(number) :]
-            session.replay.rewind_to_ply(number)
-            return self._queue_move_and_get_state(session, number)
+            return self._rewind(session, next(ply for ply in session.chosen if plies[ply].turn == last_turn))
 
-    def resign(self, session_id: str) -> api.PlayState:
+    def resign(self, session_id: str, changes: int | None = None) -> api.PlayState:
         """End the game as a loss for the person to move."""
         with self._lock:
-            session = self._require_human_turn(session_id)
+            session = self._require_human_turn(session_id, changes)
             session.resigned = session.replay.game.player
-            return self._queue_move_and_get_state(session, len(session.replay.plies))
+            return self._commit_and_get_state(session, len(session.replay.plies))
 
-    def hint(self, session_id: str) -> api.HintResponse:
+    def hint(self, session_id: str, changes: int | None = None) -> api.HintResponse:
         """Search the present position, and recommend a turn to the person to move."""
         with self._lock:
-            session = self._require_human_turn(session_id)
+            session = self._require_human_turn(session_id, changes)
             game = GameReplay(session.replay.game).game
         return compute_hint(game, self._engine, session.hints_by)
 
     def save_finished_game(self, session_id: str) -> api.GameRow:
-        """Save a finished game among the recorded ones. Further calls return the same record."""
+        """Return the record of a finished game. If it could not be written when the game ended, try again."""
         with self._lock:
             session = self._get_session(session_id)
             if session.result is None:
                 raise GameStateError("only finished games can be saved")
-            if session.saved is None:
-                name = recorded_game.new_game_id()
-                path = recorded_game.game_file_path(self._folder, PERSON, str(session.replay.game.config_key), name)
-                recorded_game.write_game(path, session_to_game_file(session))
-                recorded_game.prune_oldest_games(path.parent, self._bytes_max)
-                meta = self._build_metadata(session).model_copy(update={"id": f"{name}~{self._node}"})
-                session.saved = api.GameRow(**dict(meta), plies=len(session.replay.plies))
-            return session.saved
+            return session.saved or self._record(session)
 
     def discard_session(self, session_id: str) -> bool:
         """Remove a session, and return whether it existed."""
         with self._lock:
-            return self._sessions.pop(session_id, None) is not None
+            existed = self._sessions.pop(session_id, None) is not None or self._files.has(session_id)
+            self._files.delete(session_id)
+            return existed
 
     # ---- the thread of the computer players ----
 
@@ -223,7 +245,7 @@ class PlaySessions:
 
     def _play_computer_move(self, session: PlaySession) -> None:
         with self._lock:
-            if session.id not in self._sessions or not session.is_computer_turn:
+            if self._sessions.get(session.id) is not session or not session.is_computer_turn:
                 return
             player = session.player_to_move
             changes = session.changes
@@ -236,48 +258,85 @@ class PlaySessions:
             session.error = f"{player.info.name} cannot play: {str(error) or 'not enough memory'}"
             return
         with self._lock:
-            if session.changes == changes:  # discard the move if the game has changed during the search
-                session.replay.apply_decision(move.decision, move.findings)
-                session.replay.play_forced()
-                self._queue_computer_move(session)
+            if session.changes != changes or self._sessions.get(session.id) is not session:
+                return  # the game has changed or was discarded during the search
+            session.replay.apply_decision(move.decision, move.findings)
+            session.replay.play_forced()
+            try:
+                self._commit_change(session)
+            except StorageError as error:
+                session.error = str(error)
 
     # ---- sessions ----
 
-    def _get_session(self, session_id: str) -> PlaySession:
-        session = self._sessions.get(session_id)
-        if session is None:
-            raise MissingSessionError("this game no longer exists; start a new one")
-        if session.error:
-            raise StorageError(session.error)
+    def _get_session(self, session_id: str, changes: int | None = None) -> PlaySession:
+        session = self._sessions.get(session_id) or self._load(session_id)
         session.last_request_at = self._wall()
+        if error := session.error:
+            session.error = ""
+            self._waiting.put(session)  # the cause may have passed, so the computer player tries again
+            raise StorageError(error)
+        if changes not in {None, session.changes}:
+            raise GameStateError("the game has changed in the meantime, so nothing was done")
         return session
 
-    def _require_human_turn(self, session_id: str) -> PlaySession:
-        session = self._get_session(session_id)
+    def _require_human_turn(self, session_id: str, changes: int | None) -> PlaySession:
+        session = self._get_session(session_id, changes)
         if session.result is not None:
             raise GameStateError("the game is over")
         if session.is_computer_turn:
             raise GameStateError(f"it is {session.player_to_move.info.name}'s turn")
         return session
 
-    def _evict_idle_if_full(self) -> None:
-        """Drop the longest-idle game if there are too many; PlayBusyError if all are active."""
+    def _load(self, session_id: str) -> PlaySession:
+        stored = self._files.read(session_id)
+        if stored is None:
+            raise MissingSessionError("this game has ended or was discarded; start a new one")
+        self._make_room()
+        session = restore_session(session_id, stored, self._wall())
+        self._sessions[session_id] = session
+        self._waiting.put(session)
+        return session
+
+    def _make_room(self) -> None:
+        """Unload a finished or idle game if there are too many; PlayBusyError if all are being played."""
         if len(self._sessions) < SESSIONS_MAX:
             return
-        oldest = min(self._sessions.values(), key=lambda session: session.last_request_at)
-        if self._wall() - oldest.last_request_at < IDLE_TIMEOUT_S:
-            raise PlayBusyError(f"this node has reached its limit of {SESSIONS_MAX} games; use another node")
+        oldest = min(self._sessions.values(), key=lambda session: (session.saved is None, session.last_request_at))
+        if oldest.saved is None and self._wall() - oldest.last_request_at < IDLE_TIMEOUT_S:
+            raise PlayBusyError(f"this node has reached its limit of {SESSIONS_MAX} games at a time; use another node")
         del self._sessions[oldest.id]
 
-    def _queue_move_and_get_state(self, session: PlaySession, first: int) -> api.PlayState:
-        self._queue_computer_move(session)
+    def _rewind(self, session: PlaySession, number: int) -> api.PlayState:
+        """Take back a person's ply, and all later ones."""
+        del session.chosen[session.chosen.index(number) :]
+        session.replay.rewind_to_ply(number)
+        session.rewinds += 1
+        return self._commit_and_get_state(session, number)
+
+    def _commit_and_get_state(self, session: PlaySession, first: int) -> api.PlayState:
+        self._commit_change(session)
         return self._build_play_state(session, first)
 
-    def _queue_computer_move(self, session: PlaySession) -> None:
-        """Count a change to the game, which invalidates any running search, and queue a computer player's move."""
+    def _commit_change(self, session: PlaySession) -> None:
+        """Count a change, which invalidates any running search, queue a computer player's move, and store the game."""
         session.changes += 1
         if session.is_computer_turn:
             self._waiting.put(session)
+        if session.result is None:
+            self._files.write(session.id, session_to_file(session, self._wall()))
+        else:
+            self._record(session)
+
+    def _record(self, session: PlaySession) -> api.GameRow:
+        """Move a finished game to the recorded ones."""
+        path = recorded_game.game_file_path(self._folder, PERSON, str(session.replay.game.config_key), session.id)
+        recorded_game.write_game(path, session_to_game_file(session).model_dump())
+        recorded_game.prune_oldest_games(path.parent, self._bytes_max)
+        self._files.delete(session.id)
+        meta = self._build_metadata(session).model_copy(update={"id": f"{session.id}~{self._node}"})
+        session.saved = api.GameRow(**dict(meta), plies=len(session.replay.plies))
+        return session.saved
 
     def _build_play_state(self, session: PlaySession, first: int) -> api.PlayState:
         game = session.replay.game
@@ -291,6 +350,7 @@ class PlaySessions:
             limits=annotated_replay.game_rule_thresholds(game),
             ending=annotated_replay.describe_ending(game, result and result[1]),
             start={},
+            continued_at=session.replay.continued_at,
             plies=tuple(session.replay.plies[first:]),
             to_move=None if result else game.player,
             thinking=is_thinking,
@@ -300,6 +360,7 @@ class PlaySessions:
             may_undo=session.may_undo,
             may_take_back=session.may_take_back,
             changes=session.changes,
+            rewinds=session.rewinds,
         )
 
     def _build_metadata(self, session: PlaySession) -> api.GameMetadata:
@@ -319,26 +380,57 @@ class PlaySessions:
         )
 
 
-def session_to_game_file(session: PlaySession) -> dict[str, object]:
-    """Return the fields of the GameFile for a finished session."""
-    assert session.result is not None, "only finished games are saved"
+def session_to_game_file(session: PlaySession) -> recorded_game.GameFile:
+    """Return the players and moves of a session, and its result if it has one."""
     replay = session.replay
-    winner, reason = session.result
-    findings = {
-        number: choice.findings.model_dump()
-        for number, choice in enumerate(replay.choices)
-        if choice.findings is not None
-    }
-    return {
-        "form": recorded_game.GAME_FORMAT,
-        "config_key": str(replay.game.config_key),
-        "rules_digest": RULES_DIGEST,
-        "kind": PERSON,
-        "agents": [agent.info.model_dump() for agent in session.agents],
-        "choices": [choice.id for choice in replay.choices],
-        "findings": findings,
-        "end": {"winner": replay.game.agent_of_seat[winner - 1], "reason": reason, "plies": len(replay.plies)},
-    }
+    end = None
+    if session.result is not None:
+        winner, reason = session.result
+        winning_agent = replay.game.agent_of_seat[winner - 1]
+        end = recorded_game.GameEnd(winner=winning_agent, reason=reason, plies=len(replay.plies))
+    return recorded_game.GameFile(
+        form=recorded_game.CONTINUED_GAME_FORMAT if replay.continued_at else recorded_game.GAME_FORMAT,
+        config_key=str(replay.game.config_key),
+        kind="person",
+        agents=tuple(agent.info for agent in session.agents),
+        choices=tuple(choice.id for choice in replay.choices),
+        findings={number: choice.findings for number, choice in enumerate(replay.choices) if choice.findings},
+        end=end,
+        continued_at=replay.continued_at,
+    )
+
+
+def session_to_file(session: PlaySession, now: float) -> SessionFile:
+    """Return what is stored of a game in progress."""
+    return SessionFile(
+        game=session_to_game_file(session),
+        who=tuple(agent.who for agent in session.agents),
+        hints_by=session.hints_by,
+        chosen=tuple(session.chosen),
+        changes=session.changes,
+        rewinds=session.rewinds,
+        at=now,
+        turns=session.replay.game.turn,
+        plies=len(session.replay.plies),
+    )
+
+
+def restore_session(session_id: str, stored: SessionFile, now: float) -> PlaySession:
+    """Replay a stored game in progress."""
+    game = stored.game
+    replay = GameReplay(game.config_key)
+    replay.continued_at = game.continued_at
+    replay.replay_decisions(game.choices, game.findings, complete=False)
+    return PlaySession(
+        id=session_id,
+        replay=replay,
+        agents=[SessionPlayer(who, info) for who, info in zip(stored.who, game.agents, strict=True)],
+        hints_by=stored.hints_by,
+        last_request_at=now,
+        chosen=list(stored.chosen),
+        changes=stored.changes,
+        rewinds=stored.rewinds,
+    )
 
 
 def build_legal_ply(board: Board, state: StateVector, text: str) -> api.LegalPly:

@@ -1,7 +1,7 @@
 """Reads and writes recorded games: one game in a file, with what the search saw (docs/formats/recorded-game.md).
 
-Jobs keep a sample of their games in this format, and people save theirs. The files are only for viewing: nothing is
-learned or rated from them, so a damaged one is left out, and none is synced to the disk.
+This format holds a sample of the games of jobs, and the games of people. The files are only for viewing:
+nothing is learned or rated from them, so a damaged one is left out, and none is synced to the disk.
 """
 
 import gzip
@@ -28,6 +28,7 @@ UNPACKED_BYTES_MAX = 1 << 26
 TOP_MAX = 8  # decisions of a search that are kept, most visits first
 KINDS: tuple[GameKind, ...] = get_args(GameKind)
 GAME_FORMAT: Literal["ringrift.game/1"] = "ringrift.game/1"
+CONTINUED_GAME_FORMAT: Literal["ringrift.game/2"] = "ringrift.game/2"  # adds `continued_at`
 LIVE = "live"  # subfolder with the games that jobs play now
 
 ActionId = Annotated[int, Field(ge=0, lt=1 << 16)]
@@ -53,7 +54,7 @@ class GameEnd(FrozenRecordBase):
 class GameFile(FrozenRecordBase):
     """A recorded game. Agent i is the one that began on seat i."""
 
-    form: Literal["ringrift.game/1"] = GAME_FORMAT
+    form: Literal["ringrift.game/1", "ringrift.game/2"] = GAME_FORMAT
     config_key: GameName
     rules_digest: str = RULES_DIGEST
     kind: GameKind
@@ -61,6 +62,8 @@ class GameFile(FrozenRecordBase):
     choices: tuple[ActionId, ...]  # decisions, without the forced ones
     findings: dict[int, SearchSummary]  # by number of the choice, from 0
     end: GameEnd | None  # None while the game is in progress
+    # The number of plies that come from another game, and that these agents have therefore not played.
+    continued_at: Annotated[int, Field(ge=0, exclude_if=lambda plies: plies == 0)] = 0
 
     @model_validator(mode="after")
     def _check_player_count(self) -> "GameFile":

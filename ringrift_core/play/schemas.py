@@ -70,10 +70,11 @@ class GamesResponse(PlayApiModel):
 
     games: tuple[GameRow, ...]
     next: str | None
+    configs: tuple[str, ...] = ()  # in the response to a query without filters: all configurations that have games
 
 
 class LiveGamesResponse(PlayApiModel):
-    """One game of each running job."""
+    """Games in progress."""
 
     games: tuple[GameRow, ...]
 
@@ -135,6 +136,7 @@ class GameRecording(GameMetadata):
     ending: str = ""  # how it was won, to follow the winner's name; "" while it is played
     start: dict[int, str]  # cells that are not empty before the first ply
     plies: tuple[PlyDetails, ...]
+    continued_at: int = 0  # number of plies that come from another game, and that other players have played
 
 
 class LegalPly(PlayApiModel):
@@ -160,6 +162,7 @@ class PlayState(GameRecording):
     may_undo: bool
     may_take_back: bool = False  # a person has made a choice, and the game is not over
     changes: int  # number of changes to the game so far; a response with a lower number is out of date
+    rewinds: int = 0  # number of times that plies were taken back; if it has grown, request all plies again
 
 
 class HintResponse(PlayApiModel):
@@ -169,6 +172,7 @@ class HintResponse(PlayApiModel):
     searched: tuple[SearchedPly, ...]
     says: str  # how the search would play the rest of the turn, and what that gains
     plies: tuple[str, ...]  # the same in notation
+    steps: tuple[str, ...] = ()  # a description of each of these plies, to follow the name of a player
 
 
 class PlayEndResponse(PlayApiModel):
@@ -197,6 +201,7 @@ class OpponentRow(PlayerRating):
     who: str  # the name to use in `POST /play`
     name: str
     version: int | None
+    sha256: str | None = None  # set for the cluster's own nets
     elo: float | None
     searches: bool = True  # False: `sims` and `seconds` do not change how it plays
 
@@ -329,7 +334,7 @@ def parse_cursor(cursor: str) -> tuple[float, str]:
     return float(at), game_id
 
 
-def paginate_games(rows: Iterable[GameRow], end: str, limit: int) -> GamesResponse:
+def paginate_games(rows: Iterable[GameRow], end: str, limit: int, configs: Iterable[str] = ()) -> GamesResponse:
     """Build a page from the newest `limit` rows.
 
     `rows` is complete only up to the cursor `end`, so rows beyond it are dropped. An empty `end` means that there are
@@ -341,4 +346,4 @@ def paginate_games(rows: Iterable[GameRow], end: str, limit: int) -> GamesRespon
         games = [row for row in games if newest_first_key(row) <= (-at, game_id)]
     if len(games) > limit:
         end = format_cursor(games[limit - 1].at, games[limit - 1].id)
-    return GamesResponse(games=tuple(games[:limit]), next=end or None)
+    return GamesResponse(games=tuple(games[:limit]), next=end or None, configs=tuple(sorted(set(configs))))

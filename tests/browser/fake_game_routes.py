@@ -10,8 +10,10 @@ import numpy as np
 from pydantic import BaseModel
 
 from p2p.api.public.play import COURSE
+from p2p.transport.server.error_responses import RequestError
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.notation import Position
+from ringrift_core.play.__main__ import HTTP_STATUS_BY_ERROR
 from ringrift_core.play.annotated_replay import GameReplay, build_board_shape, game_rule_thresholds
 from ringrift_core.play.engine import EngineMove, PositionSnapshot
 from ringrift_core.play.game_archive import GameArchive, GameFolders
@@ -48,7 +50,7 @@ PLAYERS = (
     OpponentRow(who="beginner", name="beginner", version=None, elo=775.0, searches=False),
     OpponentRow(who="random", name="random", version=None, elo=None, searches=False),
 )
-SESSION_ACTIONS: dict[str, Callable[[PlaySessions, str], BaseModel]] = {
+SESSION_ACTIONS: dict[str, Callable[..., BaseModel]] = {
     "undo": PlaySessions.undo_last_choice,
     "takeback": PlaySessions.undo_last_turn,
     "resign": PlaySessions.resign,
@@ -110,8 +112,8 @@ class FakeGameRoutes:
         self._archive = GameArchive(
             GameFolders("node-004", folder, folder, folder, folder), time.time
         )  # has the saved games
-        self._sessions = PlaySessions("node-004", folder, 1 << 30, RandomSearcher(), time.time)
-        threading.Thread(target=self._sessions.run_computer_players, daemon=True).start()
+        self.sessions = PlaySessions("node-004", folder, 1 << 30, RandomSearcher(), time.time)
+        threading.Thread(target=self.sessions.run_computer_players, daemon=True).start()
 
     def answer(
         self, method: str, path: str, query: Mapping[str, str], body: dict, *, is_empty: bool
@@ -128,22 +130,24 @@ class FakeGameRoutes:
             return self.studied.get(path, STUDIES[first](progress=1))
         try:
             return self._table(method, rest, int(query.get("from", "0")), body)
-        except RingriftError:
-            return None
+        except RingriftError as error:
+            raise RequestError(str(error), HTTP_STATUS_BY_ERROR.get(type(error), 404)) from None
 
     def _table(self, method: str, rest: list[str], since: int, body: dict) -> BaseModel:
-        tables = self._sessions
+        tables = self.sessions
         match method, rest:
             case "GET", ["players"]:
                 return PlayersResponse(players=PLAYERS, games=GAMES)
+            case "GET", []:
+                return LiveGamesResponse(games=tables.list_games())
             case "GET", [table]:
                 return tables.state(table, since)
             case "POST", ["play"] | []:
                 return self._begin(body)
             case "POST", [table, "ply"]:
-                return tables.play(table, body["text"])
+                return tables.play(table, **body)
             case "POST", [table, action] if action in SESSION_ACTIONS:
-                return SESSION_ACTIONS[action](tables, table)
+                return SESSION_ACTIONS[action](tables, table, **body)
             case "DELETE", [table]:
                 return PlayEndResponse(ended=tables.discard_session(table))
         raise RingriftError(f"there is no {method} {rest}")
@@ -157,7 +161,7 @@ class FakeGameRoutes:
         ]
         start = body["from"]
         plies = self._recording(start["id"]).plies[: start["ply"]] if start else ()
-        return self._sessions.start_game(body["game"], agents, [ply.text for ply in plies], "champion")
+        return self.sessions.start_game(body["game"], agents, [ply.text for ply in plies], "champion")
 
     def _recorded(self, rest: list[str], query: Mapping[str, str], *, is_empty: bool) -> BaseModel | None:
         running = recording(GAMES[0]).model_copy(
@@ -167,7 +171,7 @@ class FakeGameRoutes:
             case []:
                 self.queries.append(dict(query))
                 games = [] if is_empty else [game for game in GAMES if query.get("game") in {None, game}]
-                return GamesResponse(games=tuple(row_of(recording(game)) for game in games), next=None)
+                return GamesResponse(games=tuple(row_of(recording(game)) for game in games), next=None, configs=games)
             case ["live"]:
                 return LiveGamesResponse(games=(row_of(running).model_copy(update={"plies": self.running}),))
             case ["live", _]:

@@ -85,7 +85,8 @@ class GameLookupApi:
         cursors = (response.next for response in pages if response.next is not None)
         end_cursor = max(cursors, key=lambda cursor: parse_cursor(cursor)[0], default="")
         rows = (row for response in pages for row in response.games)
-        return json_io.json_response(paginate_games(deduplicate_games(rows), end_cursor, query.limit))
+        configs = (config for response in pages for config in response.configs)
+        return json_io.json_response(paginate_games(deduplicate_games(rows), end_cursor, query.limit, configs))
 
     async def _list_live_games(self, request: web.Request) -> web.Response:
         list_games = (
@@ -203,6 +204,9 @@ def parse_games_query(request: web.Request, model: str | None) -> GamesQuery:
     result = parse_choice_param(request, "result", get_args(ResultFilter))
     if result in {"won", "lost"} and model is None:
         raise RequestError(f"the filter result={result} needs a net; add model=DIGEST")
+    gate = parse_choice_param(request, "gate", ("latest",)) is not None
+    if gate and model is None:
+        raise RequestError("the filter gate=latest needs a net; add model=DIGEST")
     return GamesQuery(
         game=parse_game_param(request),
         kind=cast("GameKind | None", parse_choice_param(request, "kind", KINDS)),
@@ -213,6 +217,7 @@ def parse_games_query(request: web.Request, model: str | None) -> GamesQuery:
         plies_min=json_io.parse_int_param(request, "plies_min", 0, PLIES_MAX),
         plies_max=json_io.parse_int_param(request, "plies_max", 0, PLIES_MAX, PLIES_MAX),
         surprise_min=json_io.parse_int_param(request, "surprise_min", 0, 100),
+        gate=gate,
     )
 
 

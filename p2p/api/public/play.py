@@ -2,7 +2,7 @@
 
 POST /play              {"game": "hex8_2p", "seats": [{"who": "person"}, {"who": "champion", "sims": 64}]}
 GET  /play/ID?from=PLY  the game now; poll while `thinking` is true
-POST /play/ID/ply       {"text": "P 0,0 2"}
+POST /play/ID/ply       {"text": "P 0,0 2", "changes": 1}
 """
 
 import asyncio
@@ -23,6 +23,7 @@ from p2p.api.public.nets import resolve_model
 from p2p.api.query_params import parse_game_param
 from p2p.api.schemas.requests import (
     EmptyBody,
+    GameActionRequest,
     LessonPliesRequest,
     NewGameRequest,
     PlyRequest,
@@ -106,13 +107,15 @@ class HumanPlayApi:
     @property
     def handlers(self) -> Handlers:
         """The handlers, by route."""
-        actions = ("undo", "takeback", "resign", "hint", "save")
+        actions = ("undo", "takeback", "resign", "hint")
         return {
             "POST /play": self._start_game,
+            "GET /play": self._list_games_in_progress,
             "GET /play/players": self._list_opponents,
             "GET /play/{id}": self._get_game_state,
             "POST /play/{id}/ply": self._play_ply,
             **{f"POST /play/{{id}}/{action}": self._run_game_action for action in actions},
+            "POST /play/{id}/save": self._get_record,
             "DELETE /play/{id}": self._close_play_session,
         }
 
@@ -206,6 +209,7 @@ class HumanPlayApi:
                 who=CHAMPION if net.role == CHAMPION else net.sha256,
                 name=_net_display_name(net),
                 version=net.generation,
+                sha256=net.sha256,
                 **dict(build_player_rating(learner, net.sha256)),
             )
             for net in nets[:PLAYERS_MAX]
@@ -230,6 +234,9 @@ class HumanPlayApi:
         ]
         return json_response(PlayersResponse(players=tuple(rows), games=tuple(map(str, CONFIG_KEYS))))
 
+    async def _list_games_in_progress(self, _request: web.Request) -> web.Response:
+        return raw_json_response(json_or_raise(await self._play.request("sessions")))
+
     async def _get_game_state(self, request: web.Request) -> web.Response:
         session_id = request.match_info["id"]
         first_ply = parse_from_ply_param(request)
@@ -238,13 +245,18 @@ class HumanPlayApi:
 
     async def _play_ply(self, request: web.Request) -> web.Response:
         body = await parse_request_body(request, PlyRequest)
-        response = await self._play.request("ply", table=request.match_info["id"], text=body.text)
+        response = await self._play.request("ply", table=request.match_info["id"], text=body.text, changes=body.changes)
         return raw_json_response(json_or_raise(response))
 
     async def _run_game_action(self, request: web.Request) -> web.Response:
-        await parse_request_body(request, EmptyBody)
+        body = await parse_request_body(request, GameActionRequest)
         action = request.path.rpartition("/")[2]
-        response = await self._play.request(action, table=request.match_info["id"])
+        response = await self._play.request(action, table=request.match_info["id"], changes=body.changes)
+        return raw_json_response(json_or_raise(response))
+
+    async def _get_record(self, request: web.Request) -> web.Response:
+        await parse_request_body(request, EmptyBody)
+        response = await self._play.request("save", table=request.match_info["id"])
         return raw_json_response(json_or_raise(response))
 
     async def _close_play_session(self, request: web.Request) -> web.Response:

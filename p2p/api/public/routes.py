@@ -12,7 +12,14 @@ from p2p.api.probes import ProbeResponse
 from p2p.api.route_spec import GAME, GAME_BYTES_MAX, QueryParam, Route, deny_guests, get, post
 from p2p.api.schemas import nets, requests, responses
 from p2p.api.schemas.cluster_settings import ClusterConfig, ConfigHistory, ConfigResponse
-from p2p.api.schemas.requests import EmptyBody, LessonPliesRequest, LoginRequest, NewGameRequest, PlyRequest
+from p2p.api.schemas.requests import (
+    EmptyBody,
+    GameActionRequest,
+    LessonPliesRequest,
+    LoginRequest,
+    NewGameRequest,
+    PlyRequest,
+)
 from p2p.api.schemas.responses import EventsResponse, HealthResponse, LoginResponse
 from p2p.auth.principals import EVERYBODY, READERS
 from ringrift_core.play import schemas as play
@@ -80,6 +87,7 @@ GAMES = (
     QueryParam("kind", "selfplay, gauntlet or person"),
     QueryParam("model", "a net's digest, name, version or role: only games in which it played"),
     QueryParam("result", "won or lost (by `model`), or what decided the game: ring, territory or other"),
+    QueryParam("gate", "latest: only the games of the latest gauntlet that tested `model`"),
     QueryParam("plies_min", "only games with at least this many plies", number=True),
     QueryParam("plies_max", "only games with at most this many plies", number=True),
     QueryParam(
@@ -261,6 +269,7 @@ PUBLIC_ROUTES = (
         "positions that decided a net's gauntlet against another net",
         play.DecisivePositionsResponse,
     ),
+    get("/play", "the games that people are playing on this node", play.LiveGamesResponse, READERS),
     get("/play/players", "the players available for a configuration on this node", play.PlayersResponse, READERS, GAME),
     Route(
         "POST",
@@ -274,15 +283,29 @@ PUBLIC_ROUTES = (
     get(
         "/play/{id}", "a game in progress; repeat the request while `thinking` is true", play.PlayState, READERS, PLIES
     ),
-    Route("POST", "/play/{id}/ply", READERS, "play one of the legal plies", play.PlayState, PlyRequest),
-    Route("POST", "/play/{id}/undo", READERS, "undo the last choice in the current turn", play.PlayState, EmptyBody),
+    Route(
+        "POST",
+        "/play/{id}/ply",
+        READERS,
+        "play one of the legal plies; 409 if `changes` is given and is not that of the game's present state",
+        play.PlayState,
+        PlyRequest,
+    ),
+    Route(
+        "POST",
+        "/play/{id}/undo",
+        READERS,
+        "undo the last choice in the current turn",
+        play.PlayState,
+        GameActionRequest,
+    ),
     Route(
         "POST",
         "/play/{id}/takeback",
         READERS,
         "undo the human player's last turn and all later moves",
         play.PlayState,
-        EmptyBody,
+        GameActionRequest,
     ),
     Route(
         "POST",
@@ -290,7 +313,7 @@ PUBLIC_ROUTES = (
         READERS,
         "resign the game for the person whose turn it is",
         play.PlayState,
-        EmptyBody,
+        GameActionRequest,
     ),
     Route(
         "POST",
@@ -298,10 +321,10 @@ PUBLIC_ROUTES = (
         READERS,
         "search the current position for the best plies",
         play.HintResponse,
-        EmptyBody,
+        GameActionRequest,
     ),
-    Route("POST", "/play/{id}/save", READERS, "save a finished game, so that /games lists it", play.GameRow, EmptyBody),
-    Route("DELETE", "/play/{id}", READERS, "end a game", play.PlayEndResponse),
+    Route("POST", "/play/{id}/save", READERS, "a finished game as /games lists it", play.GameRow, EmptyBody),
+    Route("DELETE", "/play/{id}", READERS, "discard a game in progress", play.PlayEndResponse),
     get("/lessons", "the lessons, with the rules that they teach", play.LessonsResponse),
     Route(
         "POST",

@@ -126,7 +126,14 @@ class LessonPliesRequest(StateRecord):
     plies: Annotated[tuple[Annotated[str, Field(max_length=1000)], ...], Field(max_length=16)] = ()
 
 
-class PlyRequest(StateRecord):
+class GameActionRequest(StateRecord):
+    """An action in a game in progress."""
+
+    # The `changes` of the position that the action is meant for. If the game has changed since, the response is 409.
+    changes: Annotated[int, Field(ge=0)] | None = None
+
+
+class PlyRequest(GameActionRequest):
     """A ply in notation."""
 
     text: Annotated[str, Field(max_length=10_000)]

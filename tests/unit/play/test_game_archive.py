@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from ringrift_core.errors import StorageError
+from ringrift_core.evaluation.gate.gauntlet_result import write_gauntlet
 from ringrift_core.evaluation.matches.match_file import write_match
 from ringrift_core.play import game_archive as shelf_module
 from ringrift_core.play.game_archive import LIVE_TIMEOUT_S, GameArchive, GameFolders, MissingGameError
@@ -18,6 +19,7 @@ from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.shard_io import read_shard, write_shard
 from ringrift_core.selfplay.shard_manifest import ShardPlayer
 from tests.support.builders.played_games import played_games, shard_metadata
+from tests.unit.evaluation.gate.stored_gauntlets import short_gauntlet, short_match
 from tests.unit.evaluation.match_fixtures import stored_match
 
 STEM = "0123456789abcdef"
@@ -265,3 +267,16 @@ def test_only_a_resigned_game_may_have_a_winner_before_its_end(tmp_path):
     write_listed_games(tmp_path, [7])
     with pytest.raises(StorageError, match="does not end as recorded"):
         shelf_in(tmp_path).replay_game(f"{0:016x}~n1")
+
+
+def test_the_games_of_a_gauntlet_leave_out_the_nets_other_matches(tmp_path):
+    results = tmp_path / "results" / "hex8_2p"
+    gauntlet = short_gauntlet()
+    write_gauntlet(results, gauntlet)
+    write_match(results, short_match())
+    write_match(results, stored_match("hex8_2p", 2))
+    query = GamesQuery(model=gauntlet.candidate.sha256)
+    everything = shelf_in(tmp_path).list_games(query)
+    assert (len(everything.games), everything.configs) == (6, ("hex8_2p",))
+    listed = shelf_in(tmp_path).list_games(query._replace(gate=True)).games
+    assert [row.id for row in listed] == [f"{gauntlet.rows[0].match}.{number}" for number in range(2)]

@@ -32,7 +32,7 @@ def test_while_the_rules_are_compiled_games_are_listed_but_not_replayed(
     room = room_in(tmp_path)
     monkeypatch.setattr("ringrift_core.play.__main__.compile_progress", lambda _part: (7, 21))
     room.missing_kernels = {KernelSet.REPLAY, KernelSet.ALL}
-    assert asked(room, "games", after=None) == (200, {"games": [], "next": None})
+    assert asked(room, "games", after=None) == (200, {"games": [], "next": None, "configs": []})
     status, found = asked(room, "live")
     assert (status, "7 of 21" in found["message"]) == (503, True)
     room.missing_kernels = {KernelSet.ALL}

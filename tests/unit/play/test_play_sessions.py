@@ -1,5 +1,6 @@
 """Games between people and computer players."""
 
+import os
 import re
 from pathlib import Path
 from queue import Empty, SimpleQueue
@@ -8,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from ringrift_core.errors import InvalidArgumentError, StorageError
-from ringrift_core.play import play_sessions
+from ringrift_core.play import play_sessions, session_files
 from ringrift_core.play.annotated_replay import GameReplay, describe_planned_turn
 from ringrift_core.play.game_archive import GameArchive, GameFolders
 from ringrift_core.play.lesson_attempt import replay_lesson_attempt
@@ -180,20 +181,63 @@ def test_the_person_learns_why_the_computer_cannot_play(sessions, engine, error,
     run_until_idle(sessions)
     with pytest.raises(StorageError, match=f"random cannot play: {reason}"):
         sessions.state(session, 0)
+    del engine.choose_move
+    run_until_idle(sessions)
+    assert not sessions.state(session, 0).thinking, "it tries again"
 
 
-def test_a_full_node_replaces_only_the_game_that_has_been_idle_for_long(sessions, clock, monkeypatch):
+def test_a_full_node_unloads_finished_and_idle_games_and_loses_none(sessions, clock, monkeypatch):
     monkeypatch.setattr(play_sessions, "SESSIONS_MAX", 2)
+    for _ in range(3):
+        sessions.resign(sessions.start_game("hex8_2p", SEATS[::-1], [], "").id)
     active = sessions.start_game("hex8_2p", SEATS, [], "").id
     idle = sessions.start_game("hex8_2p", SEATS, [], "").id
     with pytest.raises(PlayBusyError):
         sessions.start_game("hex8_2p", SEATS, [], "")
     clock.now += play_sessions.IDLE_TIMEOUT_S
     sessions.state(active, 0)
-    sessions.start_game("hex8_2p", SEATS, [], "")
-    assert sessions.state(active, 0).id == active
+    sessions.discard_session(sessions.start_game("hex8_2p", SEATS, [], "").id)
+    assert {row.id for row in sessions.list_games()} == {active, idle}
+    assert sessions.state(idle, 0).id == idle
+
+
+def test_a_game_survives_a_restart_and_is_recorded_when_it_ends(sessions, tmp_path, engine, clock):
+    def restart():
+        return PlaySessions("n1", tmp_path, 1 << 20, engine, lambda: clock.now)
+
+    session = sessions.start_game("hex8_2p", SEATS[::-1], ["P 0,0 1"], "").id
+    before = sessions.play(session, "M 0,0>1,0")
+    sessions = restart()
+    assert sessions.state(session, 1) == before
+    run_until_idle(sessions)
+    before = sessions.state(session, 0)
+    assert (before.thinking, before.continued_at) == (False, 1)
+
+    sessions = restart()
+    assert sessions.state(session, 0) == before
+    assert sessions.undo_last_turn(session).rewinds == 1
+    sessions.resign(session)
+    recording = GameArchive(GameFolders("n1", *[tmp_path] * 4), lambda: 0.0).get_recording(f"{session}~n1")
+    assert (recording.reason, recording.continued_at, restart().list_games()) == ("resigned", 1, ())
+
+
+def test_only_the_latest_readable_games_are_kept_and_no_id_names_another_file(sessions, tmp_path, monkeypatch):
+    monkeypatch.setattr(session_files, "FILES_MAX", 2)
+    oldest, damaged = (sessions.start_game("hex8_2p", SEATS, [], "").id for _ in range(2))
+    os.utime(tmp_path / "playing" / f"{oldest}.json", (0, 0))
+    (tmp_path / "playing" / f"{damaged}.json").write_text("{")
+    latest = sessions.start_game("hex8_2p", SEATS, [], "").id
+    assert [row.id for row in sessions.list_games()] == [latest]
     with pytest.raises(MissingSessionError):
-        sessions.state(idle, 0)
+        sessions.state(f"../playing/{latest}", 0)
+
+
+@pytest.mark.parametrize("action", ["undo_last_choice", "undo_last_turn", "resign", "hint"])
+def test_an_action_for_another_position_is_refused(sessions, action):
+    begun = sessions.start_game("hex8_2p", SEATS[::-1], [], "")
+    sessions.play(begun.id, "P 0,0 1", begun.changes)
+    with pytest.raises(GameStateError, match="has changed"):
+        getattr(sessions, action)(begun.id, begun.changes)
 
 
 def test_a_game_needs_a_player_for_each_seat(sessions):

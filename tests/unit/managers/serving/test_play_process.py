@@ -84,9 +84,7 @@ def test_an_idle_process_is_ended_and_the_next_question_starts_another(tmp_path:
     asyncio.run(run())
 
 
-@pytest.mark.parametrize(
-    ("what", "message"), [("die", "games in progress are lost"), ("hang", "hung and was restarted")]
-)
+@pytest.mark.parametrize(("what", "message"), [("die", "failed; try again"), ("hang", "hung and was restarted")])
 def test_a_process_that_fails_is_replaced(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, what: str, message: str):
     async def run() -> None:
         async with running(tmp_path) as play:

@@ -35,7 +35,7 @@ VIEWERS = (
     "/games/1", "/costs", "/summary", f"/models/{'a' * 64}/gate", f"/models/{'a' * 64}/lineage",
     f"/models/{'a' * 64}/against/{'b' * 64}", "/curves", "/lessons",
 )  # fmt: skip
-READERS = ("/config", "/nodes/n/log", "/play/players", "/play/1", "/players", f"/champions/{'a' * 64}")
+READERS = ("/config", "/nodes/n/log", "/play", "/play/players", "/play/1", "/players", f"/champions/{'a' * 64}")
 PLAYERS = (
     *(("POST", path) for path in ("/move", "/analysis", "/position")),
     ("POST", "/play"),

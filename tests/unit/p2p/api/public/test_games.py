@@ -230,7 +230,7 @@ def test_the_games_of_a_shard_are_listed_replayed_and_played_on(tmp_path: Path):
     asyncio.run(run())
 
 
-def test_a_killed_process_costs_the_games_in_play_and_nothing_else(tmp_path: Path):
+def test_a_killed_process_costs_one_request_and_no_game(tmp_path: Path):
     async def run() -> None:
         async with games_node(tmp_path) as node:
             body = {"game": "hex8_2p", "seats": AGAINST_HEURISTIC}
@@ -243,10 +243,13 @@ def test_a_killed_process_costs_the_games_in_play_and_nothing_else(tmp_path: Pat
                 await asyncio.sleep(0.01)
             os.kill(pid, signal.SIGKILL)
             lost = await asking
-            assert "games in progress are lost" in lost["error"]["message"]
-            gone = await node.request("GET", f"/play/{state['id']}", status=404)
-            assert "start a new" in gone["error"]["message"]
-            assert (await node.request("POST", "/play", body))["legal"]
+            assert "try again" in lost["error"]["message"]
+            assert [row["id"] for row in (await node.request("GET", "/play"))["games"]] == [state["id"]]
+            move = {"text": state["legal"][0]["text"], "changes": state["changes"]}
+            assert (await node.request("POST", f"/play/{state['id']}/ply", move))["plies"]
+            for action, body in (("ply", move), ("resign", {"changes": state["changes"]})):
+                stale = await node.request("POST", f"/play/{state['id']}/{action}", body, 409)
+                assert "has changed" in stale["error"]["message"]
             assert node.server.play.pid != pid
 
     asyncio.run(run())
