@@ -27,14 +27,14 @@ class _StoredEvent(BaseModel):
 
 
 class IncidentHistory:
-    """The durable part of one node's journal. Events that programs or other nodes publish never enter it."""
+    """The durable part of one node's journal. Of the events of other nodes, only their crashes enter it."""
 
     def __init__(self, router: EventRouter, store: StateManager) -> None:
         self._router = router
         self._journal = router.journal
         self._store = store
         self._saved: set[str] = set()  # event ids
-        self._is_dirty = False
+        self._saved_entries = self._journal.retained  # the journal replaces this tuple at every change
 
     async def restore(self) -> dict[ConditionKey, Condition]:
         """Put the saved events back into the journal, and return the incidents that were left open.
@@ -44,6 +44,7 @@ class IncidentHistory:
         entries = list(_decode_entries(await self._store.load_records(KIND)))
         self._journal.restore(entries)
         self._saved = {entry.event.event_id for entry in entries}
+        self._saved_entries = self._journal.retained
 
         incidents = {}
         for event in (entry.event for entry in entries):
@@ -54,23 +55,23 @@ class IncidentHistory:
                     del incidents[condition.key]
         return incidents
 
-    def publish_and_retain(self, kind: type[Event], payload: Mapping[str, object]) -> None:
-        """Publish an event on this node, and have the journal retain it."""
-        self._router.publish_here(kind, payload)
+    def publish_and_retain(self, kind: type[Event], payload: Mapping[str, object]) -> Event:
+        """Publish an event on this node, have the journal retain it, and return it."""
+        published = self._router.publish_here(kind, payload)
         self._journal.pin_latest_event()
-        self._is_dirty = True
+        return published.event
 
     async def save(self) -> None:
         """Write what has changed; after a StorageError the next call tries again."""
-        if not self._is_dirty:
-            return
         retained = self._journal.retained
+        if retained is self._saved_entries:
+            return
         entries = {entry.event.event_id: entry for entry in retained}
         added = {name: _encode_entry(entry) for name, entry in entries.items() if name not in self._saved}
         deleted = dict.fromkeys(self._saved - entries.keys())  # a value of None deletes the record
         await self._store.save_records(KIND, {**deleted, **added})
         self._saved = set(entries)
-        self._is_dirty = self._journal.retained is not retained  # an incident may have arrived during the write
+        self._saved_entries = retained
 
 
 def _encode_entry(entry: JournalEntry) -> str:

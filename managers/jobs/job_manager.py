@@ -273,7 +273,7 @@ class JobManager:
 
         async with asyncio.TaskGroup() as group:
             for running in self._running.values():
-                self._request_stop(running, "the node is shutting down", group)
+                self._request_stop(running, "the node was stopped", group)
         if tasks := {running.task for running in self._running.values()}:
             for task in await self._wait_for_jobs(tasks, trouble):
                 task.cancel()
@@ -282,7 +282,7 @@ class JobManager:
         with suppress(StorageError, TimeoutError):
             async with asyncio.timeout(END_S):
                 for job in unstarted_jobs:  # the tasks of running jobs have released those already
-                    payload = RequeueJob(job=job.id, fence=job.fence, reason="the node is shutting down")
+                    payload = RequeueJob(job=job.id, fence=job.fence, reason="the node was stopped")
                     await self._proposer_of("release").propose_once(payload)
 
     async def _wait_for_jobs(

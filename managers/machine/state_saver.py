@@ -21,7 +21,6 @@ from ringrift_core.errors import StorageError
 SAVE_S = 10.0  # the time between two saves
 SAVE_TIMEOUT_S = 120.0
 SAMPLE_S = 60.0
-TREND_SAMPLES = 10  # samples between two checks for trends
 
 logger = logging.getLogger(__name__)
 
@@ -42,7 +41,6 @@ class LocalStateSaver:
         self._source = source
         self._machine = machine
         self._breaker = breaker
-        self._sample_count = 0
         self._epoch = 0
         self._sampled_at = float("-inf")
         self._saved_circuits: tuple[StoredCircuit, ...] = ()
@@ -90,12 +88,10 @@ class LocalStateSaver:
         if resources is not None and abs(now - self._sampled_at) >= SAMPLE_S:
             await self._state_manager.add_sample(ResourceSample.of(resources, now))
             self._sampled_at = now
-            if self._sample_count % TREND_SAMPLES == 0:
-                samples = await self._state_manager.samples(now - LOOK_BACK_S)
-                refusals = await self._state_manager.refusals()
-                trends = find_disk_and_refusal_trends(samples, refusals, resources.disk_floor_bytes, now)
-                self._machine.history_conditions = tuple(trends)
-            self._sample_count += 1
+            samples = await self._state_manager.samples(now - LOOK_BACK_S)
+            refusals = await self._state_manager.refusals()
+            trends = find_disk_and_refusal_trends(samples, refusals, resources.disk_floor_bytes, now)
+            self._machine.history_conditions = tuple(trends)
 
         circuits = self._breaker.rows(now)
         failures = [(circuit.target, circuit.failures) for circuit in circuits]

@@ -8,6 +8,8 @@ from managers.runtime.condition import Condition, ConditionType, Severity
 
 LOOK_BACK_S = 6 * 3600.0  # the disk forecast uses the samples of this period
 SPAN_MIN_S = 3600.0  # the samples must span this long, because games and nets come and go by the hour
+RECENT_S = 300.0  # the forecast ends when the disk has stopped filling for this long
+RECENT_SHARE_MIN = 0.1  # a recent loss below this share of the trend counts as a stop
 SOON_S = 24 * 3600.0  # a disk that fills up later is not reported
 # A disk that fills up after more hours than this is only informational: a rented machine is often gone by then.
 URGENT_H = 3.0
@@ -52,6 +54,15 @@ def forecast_disk_full(samples: Sequence[ResourceSample], floor_bytes: int) -> C
     passed_s = median(sample.at for sample in last_quarter) - median(sample.at for sample in first_quarter)
     free_bytes = median(sample.disk_free_bytes for sample in last_quarter)
     loss_per_s = (median(sample.disk_free_bytes for sample in first_quarter) - free_bytes) / passed_s
+
+    # The trend lags by hours, so the latest samples must bear it out.
+    latest = samples[-1]
+    earlier = next(sample for sample in reversed(samples) if latest.at - sample.at >= RECENT_S)
+    recent_loss_per_s = (earlier.disk_free_bytes - latest.disk_free_bytes) / (latest.at - earlier.at)
+    if recent_loss_per_s < RECENT_SHARE_MIN * loss_per_s:
+        return None
+
+    free_bytes = max(free_bytes, latest.disk_free_bytes)  # someone may have freed space
     left_bytes = free_bytes - floor_bytes
     if loss_per_s <= 0 or left_bytes <= 0 or left_bytes / loss_per_s > SOON_S:
         return None

@@ -173,6 +173,8 @@ def describe_closed_incidents(change: ChangeKind, conditions: Sequence[Condition
         return f"Resolved: {subject} back after being down."
     if conditions[0].type is ConditionType.GPU_TIME_WASTED:  # its last figure would read as the present one
         return "Resolved: Paid GPU time was being wasted."
+    if conditions[0].type is ConditionType.DISK_FILLING:  # it may still be filling, but more slowly
+        return f"Resolved: {subject} no longer about to run out of disk space."
     return f"Resolved: {_summarize_conditions(conditions)}"
 
 

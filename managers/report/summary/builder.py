@@ -29,7 +29,7 @@ from managers.report.summary.records import (
     SummaryStatement,
     parse_period,
 )
-from managers.report.summary.strength import compare_strength, describe_first_wins, describe_strength_changes
+from managers.report.summary.strength import compare_strength, describe_strength
 from managers.report.text_format import count_with_noun, format_ago
 from managers.runtime.condition import ConditionType
 from ringrift_core.durations import UNITS_S
@@ -90,7 +90,7 @@ def build_summary(inputs: SummaryInputs, period: str = DEFAULT_PERIOD) -> Cluste
         recommendation=recommendation,
         games=tuple(games),
         compute=summarize_compute(inputs),
-        progress=summarize_progress(inputs, games),
+        progress=summarize_progress(inputs, games, since),
     )
 
 
@@ -130,9 +130,7 @@ def _label_change(comparison: StrengthComparison, *, is_tested: bool) -> str:
 
 
 def _summarize_strength(inputs: SummaryInputs, games: list[GameSummary]) -> SummaryStatement:
-    champion = inputs.status.games[0].champion if len(games) == 1 else None
-    learned = None if champion is None else describe_first_wins(games[0], champion)
-    statement = learned or describe_strength_changes(games)
+    statement = describe_strength(games, {game.game: game.champion for game in inputs.status.games if game.champion})
     improved_results = [game.now for game in games if game.change is StrengthChange.STRONGER and game.now is not None]
     if all(result.is_weaker for result in improved_results):  # `serve` would keep the bundled nets
         return statement

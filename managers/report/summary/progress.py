@@ -29,7 +29,30 @@ def describe_step(inputs: SummaryInputs, game: str, *, has_untested_net: bool) -
     return "waiting"
 
 
-def summarize_progress(inputs: SummaryInputs, games: Sequence[GameSummary]) -> ProgressSummary:
+def summarize_progress(inputs: SummaryInputs, games: Sequence[GameSummary], since: float) -> ProgressSummary:
+    """Give the work of a period. The state does not say when each game was played, so games get only a total."""
+    progress = _summarize_all_work(inputs, games)
+    learners = [inputs.state.learner(game.game) for game in games]
+    nets = sum(net.job is not None and net.at > since for learner in learners for net in learner.nets.values())
+    latest_game_at = max((count.newest_at for learner in learners for count in learner.data.values()), default=since)
+    is_playing = any(game.unsaved_games for game in inputs.status.games)
+    if latest_game_at < since and not is_playing and not nets:
+        text = "No games were played and no nets were trained in this period."
+    elif _has_work_before(inputs, since):
+        text = f"{count_with_noun(nets, 'net')} trained in this period."
+    else:
+        return progress
+    return progress.model_copy(update={"text": text, "detail": f"All time: {progress.text} {progress.detail}".rstrip()})
+
+
+def _has_work_before(inputs: SummaryInputs, since: float) -> bool:
+    state = inputs.state
+    has_runs = any(learner.history and learner.history[0].ended_at < since for learner in state.learners.values())
+    jobs = (*state.jobs.active.values(), *state.jobs.finished.values())
+    return has_runs or any(job.queued_at < since for job in jobs)
+
+
+def _summarize_all_work(inputs: SummaryInputs, games: Sequence[GameSummary]) -> ProgressSummary:
     """Give the work of all time, followed by the next result or, on a stopped node, by the nets without a test."""
     status = inputs.status
     played = sum(game.games + game.unsaved_games for game in status.games)

@@ -107,7 +107,7 @@ class NextResult(StateRecord):
 
 
 class ProgressSummary(SummaryStatement):
-    """The work of all time, and the next result."""
+    """The work of the period, and the next result. `games` and `nets` count all time."""
 
     games: int
     nets: int

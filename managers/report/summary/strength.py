@@ -1,6 +1,6 @@
 """Compares each game's champion with the one at the start of a period, and describes the result."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from managers.report.status_records import ChampionStatus
 from managers.report.summary.records import (
@@ -109,8 +109,30 @@ def _build_curve(learner: Learner, start_reign: Reign, opponent: str) -> tuple[W
     return tuple(points[round(index * stride)] for index in range(CURVE_POINTS_MAX))
 
 
+def describe_strength(games: Sequence[GameSummary], champions: Mapping[str, ChampionStatus]) -> SummaryStatement:
+    """Answer whether the players got stronger. The first wins of a net from scratch are a result too."""
+    changes = describe_strength_changes(games)
+    first_wins = {
+        game.game: statement
+        for game in games
+        if game.game in champions and (game.is_tested or len(games) == 1)
+        if (statement := describe_first_wins(game, champions[game.game]))
+    }
+    if not first_wins:
+        return changes
+    first, *others = first_wins.values()
+    if len(games) == 1:
+        return first
+    other_texts = [statement.text for statement in others]
+    if any(game.change is StrengthChange.STRONGER for game in games):
+        return SummaryStatement(text=changes.text, detail=" ".join([changes.detail, first.text, *other_texts]))
+    untested = [game.game for game in games if not game.is_tested]
+    caveats = [f"Not tested yet: {join_names(untested)}."] if untested else []
+    return SummaryStatement(text=first.text, detail=" ".join([first.detail, *other_texts, changes.detail, *caveats]))
+
+
 def describe_strength_changes(games: Sequence[GameSummary]) -> SummaryStatement:
-    """Answer whether the players got stronger."""
+    """Compare the ratings of the champions at the start of the period and now."""
     if all(game.change is StrengthChange.NO_CHAMPION for game in games):
         subject = games[0].game if len(games) == 1 else f"any of the {len(games)} games"
         return SummaryStatement(text=f"No champion yet for {subject}.")

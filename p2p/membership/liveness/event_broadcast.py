@@ -17,7 +17,7 @@ from urllib.parse import quote
 from pydantic import ValidationError
 
 from managers.events.base import Event
-from managers.events.catalog import make_event_by_name
+from managers.events.catalog import NodeRestartedAfterCrash, make_event_by_name
 from managers.events.event_router import EventRouter
 from managers.events.records import EventRow
 from managers.events.transition_events import SOURCE
@@ -116,6 +116,8 @@ class EventBroadcaster:
             raise BusyError(f"{shared.publisher} is publishing too many events")
         if not self._router.is_known(shared.unsigned_id):  # it may have arrived by another path during the lookup
             self._router.publish_here(event.model_copy(update={"event_id": shared.unsigned_id}))
+            if self._is_crash_of_own_machine(event, publisher):
+                self._router.journal.pin_latest_event()
             self._router.journal.keep_latest(shared.publisher, EVENTS_PER_NODE_MAX)
             self._enqueue(shared, sender)
 
@@ -148,6 +150,12 @@ class EventBroadcaster:
                 fields = {"payload": dict(row.payload), "source": row.source, "at": row.timestamp}
                 return event.model_copy(update=fields)
         raise PreconditionError(f"{event.publisher[:100]} has no record of the event {event.event_id}")
+
+    def _is_crash_of_own_machine(self, event: Event, publisher: str) -> bool:
+        """Whether an event belongs in the incident history. Guests are not trusted with its limited space."""
+        member = self._source.state.members.get(publisher)
+        is_trusted = member is not None and not member.is_guest
+        return is_trusted and isinstance(event, NodeRestartedAfterCrash) and event.node_id == publisher
 
     def _enqueue(self, event: BroadcastEvent, sender: str) -> None:
         try:

@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager, suppress
 from pydantic import BaseModel, ValidationError
 
 from managers.cluster.reachable_members import Reachability
+from managers.events.base import Event
 from managers.events.catalog import (
     ConditionCleared,
     ConditionRaised,
@@ -78,6 +79,7 @@ class IncidentMonitor:
         self._saved = _SavedMonitorState()
         self._leader = ""
         self._save_error = ""
+        self._unannounced_crash: Event | None = None
 
         self._rental = RentalAnnouncer(local, board, self._history, lambda: node.renting.ledger)
         sender = ClusterNotificationSender(
@@ -114,7 +116,7 @@ class IncidentMonitor:
             samples = await self._store.samples()
             down_s = max(0.0, self._local.clock() - samples[-1].at) if samples else None
             payload = {"node_id": self._local.name, "down_seconds": down_s}
-            self._history.publish_and_retain(NodeRestartedAfterCrash, payload)
+            self._unannounced_crash = self._history.publish_and_retain(NodeRestartedAfterCrash, payload)
 
         try:
             yield
@@ -144,6 +146,8 @@ class IncidentMonitor:
         self._record_leader_change()
 
         has_quorum = not self._voters.cluster_write_problem
+        if has_quorum:
+            self._announce_crash(now)
         members = local.state.members
         unreachable = self._reachability.unreachable
         context = TrackerContext(local.name, local.is_leader, has_quorum, members, unreachable, local.duties.statuses)
@@ -157,6 +161,12 @@ class IncidentMonitor:
             else:
                 self._board.log_activity_line(ActivityLine(at=now, event="recovered", weight="outcome", text=text))
         await self._rental.update()
+
+    def _announce_crash(self, now: float) -> None:
+        """Tell the other nodes of a crash once there is a connection. They refuse events with an old timestamp."""
+        if self._unannounced_crash is not None and self._gossip.connected_peers():
+            self._local.router.spread(self._unannounced_crash.model_copy(update={"timestamp": now}))
+            self._unannounced_crash = None
 
     def _collect_problems(self) -> list[Condition]:
         """Collect the conditions that can become incidents: all outages, and others that need attention."""

@@ -10,7 +10,7 @@ from managers.machine import state_manager
 from managers.machine.node_store import RefusedRequestCount, ResourceSample
 from managers.machine.resource_monitor import ResourceSnapshot
 from managers.machine.state_manager import StateManager
-from managers.machine.state_saver import SAMPLE_S, TREND_SAMPLES, LocalStateSaver
+from managers.machine.state_saver import SAMPLE_S, LocalStateSaver
 from managers.machine.trend_warnings import find_disk_and_refusal_trends, forecast_disk_full
 from managers.runtime.circuit_breaker import CircuitBreaker, StoredCircuit
 from managers.runtime.condition import Condition
@@ -111,14 +111,15 @@ def test_the_samples_foresee_when_the_disk_is_full(tmp_path: Path, monkeypatch: 
     async def life() -> None:
         async with StateManager(tmp_path / "n", lambda: world.now) as kept:
             keeper = world.create_saver(kept)
-            for minute in range(9 * TREND_SAMPLES + 1):
-                world.resources = ResourceSnapshot(int(50e9 - minute * 1e8), 2, 3, 4, 5.0, int(2e9), 7)
+            for minute in range(96):
+                world.resources = ResourceSnapshot(int(50e9 - min(minute, 90) * 1e8), 2, 3, 4, 5.0, int(2e9), 7)
                 await keeper.save_once()
                 world.now += SAMPLE_S
 
     asyncio.run(life())
-    assert world.lacks[:6] == [()] * 6, "an hour shows no trend"
-    (latest,) = world.lacks[-1]
+    assert world.lacks[:60] == [()] * 60, "an hour shows no trend"
+    assert world.lacks[-1] == (), "the disk has stopped filling"
+    (latest,) = world.lacks[90]
     assert latest.message == "the disk has 42 GB free and is losing 6.0 GB per hour: jobs will run out of space in 7 h"
 
 

@@ -135,6 +135,19 @@ def test_a_first_champion_is_described_by_what_it_has_learned():
     strength = summarize(cluster).strength
     assert strength.text == f"{GAME} has learned to beat the heuristic."
     assert strength.detail.endswith("The next goal is the bundled net, against which it wins 38 %.")
+    assert summarize(cluster, *OTHER_GAMES).strength.text == strength.text, "the result stays when games are added"
+
+
+def test_a_period_counts_only_its_own_work():
+    cluster = improving()
+    play(cluster, 100, games=1000, samples=50_000)
+    assert summarize(cluster, period="1h").progress.text == "1,000 games played, 0 nets trained."
+    cluster.advance(7200)
+    progress = summarize(cluster, period="1h").progress
+    assert progress.text == "No games were played and no nets were trained in this period."
+    assert progress.detail.startswith("All time: 1,000 games played, 0 nets trained.")
+    cluster.train_net(A)
+    assert summarize(cluster, period="1h").progress.text == "1 net trained in this period."
 
 
 @pytest.mark.parametrize(("period", "text"), [("1.5h", "90 minutes"), ("12H", "12 hours"), ("24h", "24 hours")])

@@ -67,6 +67,17 @@ def unsigned(event: BroadcastEvent) -> BroadcastEvent:
     return event.model_copy(update={"event_id": event.unsigned_id})
 
 
+def test_a_crash_is_kept_in_the_history_if_the_node_itself_reports_it():
+    async def test(receiver):
+        for number, crashed in enumerate("ab"):
+            event = make_event_by_name("NODE_RESTARTED", {"node_id": crashed}, "a", WALL)
+            signed = receiver.seal("a").sign_event(event.model_copy(update={"event_id": f"a/1700000000000/{number}"}))
+            await receiver.spread.handle_remote_event("a", signed)
+        assert [entry.event.node_id for entry in receiver.router.journal.retained] == ["a"]
+
+    run(test)
+
+
 def test_an_event_comes_from_whoever_has_signed_it_through_whomever():
     async def test(c: Receiver) -> None:
         event = c.event("a", source="my-script")

@@ -55,7 +55,8 @@ class WatchedNode:
         self.unfit_nodes = {}
         self.silent_s = {}
         self.lines = []
-        gossip = SimpleNamespace(member_observations=dict, connected_peers=tuple, is_cut_off=False)
+        self.peers = ()
+        gossip = SimpleNamespace(member_observations=dict, connected_peers=lambda: self.peers, is_cut_off=False)
         self.membership = SimpleNamespace(
             gossip=gossip, sightings=HeartbeatTable(), silent_nodes_s=lambda *_: self.silent_s, stall_adjusted_now=float
         )
@@ -142,6 +143,11 @@ async def test_a_failing_disk_is_reported_and_the_next_start_records_an_unclean_
     async with WatchedNode(node.store).running() as restarted:
         assert restarted.events(NodeRestartedAfterCrash)[0]["down_seconds"] == 90
         assert restarted.events(RentalStarted)
+        announced = []
+        restarted.router.spread = announced.append
+        restarted.peers = ("b",)
+        await asyncio.sleep(3)
+        assert [type(event) for event in announced] == [NodeRestartedAfterCrash]
 
 
 @threadless_with_monotonic
