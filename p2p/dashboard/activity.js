@@ -1,7 +1,7 @@
 // Recent incidents for Overview, and for Machines when each recurring duty last succeeded.
-import { useAnswer } from './node.js';
-import { Ago, html } from './parts.js';
-import { capital, isKnown, num } from './words.js';
+import { now, useAnswer } from './node.js';
+import { Ago, Sign, html } from './parts.js';
+import { capital, isKnown, listed, num } from './words.js';
 
 export const INCIDENT_TYPES = ['CONDITION_RAISED', 'CONDITION_CLEARED', 'LEADER_CHANGED', 'NODE_RESTARTED'];
 const ROLLBACKS = ['champion_rolled_back', 'rollbacks_held'];
@@ -9,6 +9,24 @@ const EVENTS_MAX = 100;
 const ROLLBACKS_SHOWN = 6;
 const INCIDENTS_SHOWN = 6; // counted separately, so that neither kind displaces the other
 const GROUP_S = 60;
+const CRASH_NOTICE_S = 3600;
+const CRASHED_SHOWN = 3;
+
+const useIncidents = () => useAnswer(`events?types=${INCIDENT_TYPES}&weight=outcome,trouble&newest=1&limit=${EVENTS_MAX}`, 30);
+
+/** A node that is back within seconds is never reported as down, so recent crashes get a notice of their own. */
+export function RecentCrashes() {
+  const events = useIncidents().data?.events ?? [];
+  const crashes = events.filter(({ type, timestamp, source, payload }) => type === 'NODE_RESTARTED' && source === payload.node_id
+    && now() - timestamp < CRASH_NOTICE_S);
+  if (crashes.length === 0) return null;
+  const names = [...Map.groupBy(crashes, ({ payload }) => payload.node_id)]
+    .map(([node, own]) => (own.length > 1 ? `${node} (${own.length} times)` : node));
+  const shown = names.length > CRASHED_SHOWN ? [...names.slice(0, CRASHED_SHOWN - 1), `${names.length - CRASHED_SHOWN + 1} others`] : names;
+  return html`<section class="panel pad crashes" role="status"><${Sign} level="warn" label="Problem" />
+    <p><b>Crashed and restarted in the last hour: ${listed(shown)}.</b> <span class="s">The latest restart was${' '}
+      <${Ago} at=${crashes.at(-1).timestamp} />. The node's log may show why.</span></p></section>`;
+}
 
 function listRollbacks(status) {
   const lines = status.recent.filter((line) => ROLLBACKS.includes(line.event)).slice(-ROLLBACKS_SHOWN);
@@ -30,7 +48,7 @@ function listIncidents(events) {
 
 /** The list is folded, because the incidents that are still open are already shown as problems. */
 export function RecentIncidents({ status }) {
-  const incidents = useAnswer(`events?types=${INCIDENT_TYPES}&weight=outcome,trouble&newest=1&limit=${EVENTS_MAX}`, 30);
+  const incidents = useIncidents();
   const rows = [...listRollbacks(status), ...listIncidents(incidents.data?.events.filter(({ type }) => INCIDENT_TYPES.includes(type)) ?? [])].sort((a, b) => a.at - b.at).reverse();
   if (rows.length === 0) return null;
   return html`<details class="panel pad incidents">

@@ -1,5 +1,5 @@
 // Choosing a ply on the board: only what is legal can be touched, first a stack that can act, then where it lands.
-import { useEffect, useMemo, useRef, useState } from './vendor/hooks.mjs';
+import { useEffect, useLayoutEffect, useMemo, useRef, useState } from './vendor/hooks.mjs';
 import { Board } from './board.js';
 import { html } from './parts.js';
 import { capital, count, isKnown } from './words.js';
@@ -17,9 +17,11 @@ const choiceOf = (ply) => (ply.kind === 'place' ? count(Number(ply.text.split(' 
 /** Overlapping choices at one cell, as a list; each is lit on the board while it has the focus. */
 function Choices({ plies, onLook, onPlay, onCancel }) {
   const list = useRef(null);
-  useEffect(() => list.current.querySelector('button').focus(), [plies]);
-  return html`<div class="choices panel" role="group" aria-label="Choose a move" ref=${list}
+  useEffect(() => list.current.querySelector('button').focus({ preventScroll: true }), [plies]);
+  const question = plies[0].kind === 'place' ? 'How many rings?' : 'Which move?';
+  return html`<div class="choices panel" role="group" aria-label=${question} ref=${list}
     onKeyDown=${(event) => event.key === 'Escape' && onCancel()}>
+    <p>${question}</p>
     ${plies.map((ply) => html`<button class="b" key=${ply.text} onFocus=${() => onLook(ply)}
       onPointerEnter=${() => onLook(ply)} onClick=${() => onPlay(ply)}>${choiceOf(ply)}</button>`)}
     <button class="b q" onClick=${onCancel}>Cancel</button>
@@ -39,7 +41,7 @@ function onlyPiece(legal) {
  * What a person has chosen so far among the `legal` plies; it is forgotten when `position` changes.
  *
  * `from`: the stack that is to act; `several`: plies among which a list asks; `ready`: a ply that was chosen by touch
- * and waits for "Move"; `looked`: one that is shown while it has the focus; `says`: a sentence about all that, or null.
+ * and waits for "Confirm move"; `looked`: one that is shown while it has the focus; `says`: a sentence about all that, or null.
  */
 export function useChoice(position, legal, play) {
   const [chosen, setChosen] = useState({ ...NOTHING, position });
@@ -65,15 +67,24 @@ export function useChoice(position, legal, play) {
     else offer(here, kind);
   };
   const shown = choice.ready ?? choice.looked;
-  const says = shown ? `${capital(shown.says)}.` : choice.from === null ? null : 'Choose where to land.';
+  const says = choice.ready ? `Not played yet: ${choice.ready.says}. Confirm it below the board.`
+    : choice.several ? 'Finish your move with the buttons below the board.' : choice.from === null ? null : 'Choose where to land.';
   return { ...choice, from, shown, says, legal, cells, pick, play, forget: () => change(NOTHING),
     look: (looked) => looked !== choice.looked && change({ looked }) };
 }
 
-/** The board on which a `choice` is made, with the buttons for plies without a cell; `children` are more buttons. */
-export function ChoiceBoard({ choice, children, arrows = [], ...shown }) {
+/**
+ * The board on which a `choice` is made, with the buttons for plies without a cell; `children` are more buttons.
+ * Buttons that a move needs are scrolled into view, and with `showsButtons` the others too.
+ */
+export function ChoiceBoard({ choice, children, arrows = [], showsButtons = false, ...shown }) {
   const { from, several, ready, legal, play } = choice;
   const frame = useRef(null);
+  const withoutCell = legal.filter((it) => startsOf(it).length === 0);
+  useLayoutEffect(() => {
+    const isNeeded = ready || showsButtons || withoutCell.length > 0;
+    if (several || isNeeded) frame.current.querySelector(several ? '.choices' : '.ctl').scrollIntoView({ block: 'nearest' });
+  }, [choice.position, several, ready]);
   const pending = choice.shown ?? several?.[0];
   const marked = pending?.kind === 'place' ? [pending.to] : (choice.shown?.cells ?? []);
   useEffect(() => {
@@ -86,8 +97,8 @@ export function ChoiceBoard({ choice, children, arrows = [], ...shown }) {
       canDo=${from === null ? 'can be chosen' : 'can land here'} />
     ${several && html`<${Choices} plies=${several} onLook=${choice.look} onPlay=${play} onCancel=${choice.forget} />`}
     <div class="ctl">
-      ${ready && html`<button class="b p" onClick=${() => play(ready)}>Move</button>`}
-      ${legal.filter((it) => startsOf(it).length === 0).map((ply) => html`<button class="b" key=${ply.text}
+      ${ready && html`<button class="b p" onClick=${() => play(ready)}>Confirm move</button>`}
+      ${withoutCell.map((ply) => html`<button class="b" key=${ply.text}
         onClick=${() => play(ply)}>${BUTTONS[ply.text] ?? capital(ply.says)}</button>`)}
       ${children}
     </div>

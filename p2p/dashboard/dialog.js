@@ -1,6 +1,6 @@
 // The one dialog: confirms what changes something, and asks for the admin token when it is needed.
 import { useLayoutEffect, useRef, useState } from './vendor/hooks.mjs';
-import { ask, changed, freshness } from './node.js';
+import { ask, changed, freshness, renewRoute } from './node.js';
 import { html } from './parts.js';
 import { record } from './recorded.js';
 
@@ -11,26 +11,23 @@ let show = () => {};
  * `typed`: a name that must be typed first; `amount`: a number for the body (`name`, `label`, `value`); `done`: called
  * with the answer; `content`: something to show instead; `fields`: more inputs, which `readFields` turns from FormData
  * into a part of the body; `send`: gets the FormData and makes the requests itself, instead of `path`;
- * `spends`: needs the admin token on the node's own machine too.
+ * `spends`: needs the admin token on the node's own machine too; `isPlay`: needs no admin token;
+ * `refused`: called with a refusal, and may return a better message.
  */
 export const confirm = (request) => show(request);
 
 const mayChange = (session) => session === undefined || session.may.includes('change');
 
-const SIGNED_IN = 'ringrift.signed_in'; // scripts cannot see the cookie itself
-
-export const hasSignedIn = () => sessionStorage.getItem(SIGNED_IN) !== null;
-
 /** Exchanges a token for a cookie of this node; throws Refused. */
 export async function signIn(token) {
-  await ask('session', { method: 'POST', body: { token } });
-  sessionStorage.setItem(SIGNED_IN, 'yes');
+  await ask('session', { method: 'POST', body: { token: token.trim() } });
+  renewRoute('session');
   changed();
 }
 
 export async function signOut() {
   await ask('session', { method: 'DELETE' });
-  sessionStorage.removeItem(SIGNED_IN);
+  renewRoute('session');
   changed();
 }
 
@@ -40,7 +37,8 @@ function Request({ request, session, close }) {
   const [isBusy, setBusy] = useState(false);
   const [typed, setTyped] = useState('');
   const [lacksToken, setLacksToken] = useState(false); // the node wants a token for this change, as it can spend money
-  const needsToken = request.signsIn || !mayChange(session) || lacksToken || (request.spends && !hasSignedIn());
+  const isAllowed = request.isPlay || (mayChange(session) && (!request.spends || session?.signed_in));
+  const needsToken = request.signsIn || lacksToken || !isAllowed;
   const send = async (event) => {
     event.preventDefault();
     const given = new FormData(event.target);
@@ -58,7 +56,7 @@ function Request({ request, session, close }) {
       request.done?.(answer);
       close(answer?.text ?? request.after ?? '');
     } catch (problem) {
-      setError(problem.message);
+      setError(await request.refused?.(problem) ?? problem.message);
       if (problem.status === 401) setLacksToken(true);
     }
     setBusy(false);
@@ -92,9 +90,11 @@ function Request({ request, session, close }) {
 export function Dialog({ session, say }) {
   const [request, setRequest] = useState(null);
   const dialog = useRef(null);
+  const hasBeenClicked = useRef(false);
   show = setRequest;
   useLayoutEffect(() => {
     if (request === null) return;
+    hasBeenClicked.current = false;
     if (!dialog.current.open) dialog.current.showModal();
     dialog.current.querySelector('input, select, button')?.focus();
   }, [request]);
@@ -103,7 +103,16 @@ export function Dialog({ session, say }) {
     if (text) say(text);
   };
   const closed = () => dialog.current.open || setRequest(null); // the event comes late: another request may be shown
-  return html`<dialog ref=${dialog} onClose=${closed} aria-label=${request?.title}>
+  // The second click of a double click on the button that opened the dialog must not confirm it.
+  const ignoreSecondClick = (event) => {
+    if (event.detail > 1 && !hasBeenClicked.current) {
+      event.preventDefault();
+      event.stopPropagation();
+    } else {
+      hasBeenClicked.current = true;
+    }
+  };
+  return html`<dialog ref=${dialog} onClose=${closed} onClickCapture=${ignoreSecondClick} aria-label=${request?.title}>
     ${request?.content
       ? html`<h2>${request.title}</h2>
           ${request.content}

@@ -4,7 +4,7 @@ import { Refused, ask, now, useAnswer, useEvents } from './node.js';
 import { Ago, Lead, Missing, Sign, html, useKept } from './parts.js';
 import { record } from './recorded.js';
 import { SearchBox, matchesQuery } from './search.js';
-import { capital, clock, count, listed, num } from './words.js';
+import { capital, clock, count, listed, modelName, num } from './words.js';
 
 const PAGE = 1000;
 const PAGES_MAX = 12; // nodes keep some thousand events
@@ -79,9 +79,9 @@ function placeOf({ type, payload }) {
   return payload.config_key ? `models/${payload.config_key}` : null;
 }
 
-/** A text with the version of each net before its digest, as in the other views. */
+/** A text with the name of each net before its digest, as in the other views. */
 const named = (text, versions) =>
-  text.replace(/(?<!v\d+ \()\b[0-9a-f]{10}\b/g, (digest) => (versions.get(digest) ? `v${versions.get(digest)} (${digest})` : digest));
+  text.replace(/(?<!v\d+ \()\b[0-9a-f]{10}\b/g, (digest) => (versions.get(digest) ? `${versions.get(digest)} (${digest})` : digest));
 
 function Row({ row, times, versions }) {
   if (row.gap) return html`<tr class="group"><td colspan="3">Some events before <${Ago} at=${row.timestamp}
@@ -105,8 +105,9 @@ export function Events() {
   const [text, setText] = useState('');
   const [limit, setLimit] = useState(SHOWN);
   const history = useHistory(withSteps ? 'outcome,trouble,step' : 'outcome,trouble');
-  const models = useAnswer('models', 60).data?.models;
-  const versions = useMemo(() => new Map((models ?? []).map((it) => [it.sha256.slice(0, 10), it.version])), [models]);
+  const models = useAnswer('models', 20).data?.models;
+  const versions = useMemo(() => new Map((models ?? []).filter((it) => it.name || it.version)
+    .map((it) => [it.sha256.slice(0, 10), modelName(it)])), [models]);
   const isLoaded = history.rows !== null;
   useEffect(() => {
     if (isLoaded) keepSeen(now());

@@ -19,7 +19,10 @@ const LATER = {
 const PARTS = new Map([['new', 'NewGame'], ['play', 'Play'], ['puzzles', 'Puzzles']]); // by the word in the address
 
 /** The address of a game. */
-const placeOf = (row) => `games/${isKnown(row.winner) || !row.isLive ? row.id : `live/${row.id}`}`;
+function placeOf(row) {
+  if (!row.isLive || isKnown(row.winner)) return `games/${row.id}`;
+  return `games/${row.kind === 'person' ? 'play' : 'live'}/${row.id}`;
+}
 
 function result(row, names) {
   const comeback = row.surprise >= COMEBACK ? ` after its chances fell ${row.surprise < 100
@@ -34,19 +37,21 @@ function Row({ row, isShown }) {
   return html`<a href="#${placeOf(row)}" aria-current=${isShown ? 'true' : undefined}>
     <b>${titleOf(row)}</b>
     <span class="t s">${row.game} · ${result(row, names)}</span>
-    <span class="t f">${KINDS[row.kind] ?? row.kind}${row.isLive ? ` on ${row.node}` : html`, <${Ago} at=${row.at}
+    <span class="t f">${KINDS[row.kind] ?? row.kind}${row.isLive && row.kind !== 'person' ? ` on ${row.node}` : html`, <${Ago} at=${row.at}
       />`}</span>
   </a>`;
 }
 
-function List({ live, recorded, shown, more, children }) {
-  const groups = [['Live', live], ['Recorded', recorded]].filter(([, rows]) => rows.length > 0);
+function List({ playing, live, recorded, shown, more, children }) {
+  const latest = playing[0];
+  const groups = [['In progress', playing], ['Live', live], ['Recorded', recorded]].filter(([, rows]) => rows.length > 0);
   const go = (event) => {
     location.hash = event.target.value;
   };
   return html`<aside class="list" aria-label="Games">
     ${!record && html`<div class="acts"><a class="b p" href="#games/new">Play a game</a>
       <a class="b" href="#games/learn">Learn the game</a><a class="b" href="#games/puzzles">Puzzles</a></div>`}
+    ${latest && !shown.startsWith('games/play/') && html`<a class="b resume" href="#${placeOf(latest)}">Continue the game on ${latest.game}</a>`}
     ${children}
     <select class="b pick" aria-label="Game" value=${shown} onChange=${go}>
       ${!groups.some(([, rows]) => rows.some((row) => placeOf(row) === shown)) && html`<option
@@ -101,13 +106,13 @@ function Shown({ place, status, say, onGone }) {
 }
 
 /** The list and a game. `net`: digest of the net whose games are listed at first, or ''. */
-function Library({ asked, net, status, say }) {
+function Library({ asked, net, status, session, say }) {
   const [filter, setFilter] = useState({ game: '', model: net, result: '', length: '', surprise: '' });
   const [gone, setGone] = useState(null); // a live game that had ended before it was shown
   const [limit, setLimit] = useState(20);
   const live = useAnswer('games/live', 3);
   const recorded = useAnswer(`games?limit=${limit}${queryOf(filter)}`, 15);
-  const games = (status.data?.games ?? []).map((it) => it.game);
+  const playing = useAnswer(!record && session?.may.includes('play') ? 'play' : null, 15).data?.games ?? [];
   const isWanted = (row) => (!filter.game || row.game === filter.game) && !queryOf({ ...filter, game: '' });
   const running = (live.data?.games ?? []).filter((it) => isWanted(it) && it.id !== gone).slice(0, 5)
     .map((it) => ({ ...it, isLive: true }));
@@ -126,9 +131,10 @@ function Library({ asked, net, status, say }) {
   if (record && isEmpty) return html`<${Lead} text="No games have been recorded yet." />`;
   return html`<h1 class="vh">Games: ${rows.length} recorded ${plural(rows.length, 'game')}</h1>
     <div class="play">
-      <${List} live=${running} recorded=${rows} shown=${`games/${shown.slice(0, shown[0] === 'live' ? 2 : 1).join('/')}`}
+      <${List} playing=${playing.map((row) => ({ ...row, isLive: true }))} live=${running} recorded=${rows}
+        shown=${`games/${shown.slice(0, ['live', 'play'].includes(shown[0]) ? 2 : 1).join('/')}`}
         more=${recorded.data?.next ? () => setLimit(limit + 40) : null}>
-        <${Filter} filter=${filter} games=${games} onChange=${setFilter} />
+        <${Filter} filter=${filter} onChange=${setFilter} />
         ${recorded.data && rows.length === 0 && queryOf(filter) && html`<p class="t s none">No games match this filter.</p>`}
       <//>
       <${Shown} place=${shown} status=${status} say=${say} onGone=${setGone} />
@@ -136,11 +142,11 @@ function Library({ asked, net, status, say }) {
 }
 
 /** After `games` the address has what `Shown` takes, `learn/...`, or `net/DIGEST` for the games of one net. */
-export function Games({ place, status, say }) {
+export function Games({ place, status, session, say }) {
   const [, kind, ...rest] = place;
   const net = useRef(''); // stays while one of its games is shown
   if (kind === 'net') net.current = rest[0] ?? '';
   if (kind === 'learn') return html`<${Later} name="Learn" place=${rest} />`;
   return html`<${Library} key=${net.current} asked=${kind === 'net' ? [] : place.slice(1)} net=${net.current}
-    status=${status} say=${say} />`;
+    status=${status} session=${session} say=${say} />`;
 }

@@ -251,6 +251,9 @@ export function Jobs({ place, status }) {
   const nodes = [...new Set([asked.node, ...[...jobs, ...(ended.data?.jobs ?? [])].map((it) => it.node)])].filter(Boolean);
   const choice = (name, label, all, values) => html`<${Choice} label=${label} all=${all} values=${values}
     value=${asked[name]} onChoose=${(value) => setAsked({ ...asked, [name]: value })} />`;
+  // A queued job's own `reason` is about its last attempt, which may have been long ago.
+  const explainWait = (job) => (status.data?.halt ? 'all jobs are halted' : waits.find((it) => isFor(it, job))?.why
+    ?? (job.attempts && job.reason ? `waiting for another attempt; the last one ended: ${job.reason}` : 'waiting for a free core'));
   const row = (job, note) => html`<${Job} key=${job.id} job=${job} isShown=${job.id === id} note=${note} />`;
   return html`
     <${Lead} text=${sentence(running, jobs.filter(isWaiting))}
@@ -272,7 +275,7 @@ export function Jobs({ place, status }) {
             : 'No jobs are running.'}</td></tr>`}
         <//>
         ${waiting.length > 0 && html`<${Head} title="Waiting" /><${Rows} ...${calm}>${waiting.map((job) =>
-          row(job, capital(job.reason || waits.find((it) => isFor(it, job))?.why || 'waiting for a free core')))}<//>`}
+          row(job, capital(explainWait(job))))}<//>`}
         ${reasons.length > 0 && html`<${Head} title="Not queued, and why" /><${Rows}>${reasons.map((it) => html`<tr
           key=${it.game + it.what}><td><b>${it.what} ${it.game}</b></td><td class="wy s">${capital(it.why)}</td><td
           class="hid"></td></tr>`)}<//>`}

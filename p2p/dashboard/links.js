@@ -12,9 +12,9 @@ export function JobOf({ net, kind, children }) {
   return job ? html`<a class="b" href="#jobs/${job.id}">${children}</a>` : null;
 }
 
-/** Some of the games that a net has played in gauntlets. */
+/** Some of the games of the gauntlet that tested a net. */
 export function GauntletGames({ net }) {
-  const rows = useAnswer(`games?model=${net}&kind=gauntlet&limit=${GAMES_SHOWN}`, 60).data?.games ?? [];
+  const rows = useAnswer(`games?model=${net}&gate=latest&limit=${GAMES_SHOWN}`, 60).data?.games ?? [];
   if (rows.length === 0) return null;
   return html`<h3 class="lower">Games to replay</h3>
     <ul class="links">${rows.map((row) => html`<li key=${row.id}><a href="#games/${row.id}">${titleOf(row)}</a>

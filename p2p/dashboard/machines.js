@@ -1,6 +1,6 @@
 // Who plays less than it should, and why? Machines that are running as expected are one line.
 import { useEffect, useMemo, useRef, useState } from './vendor/hooks.mjs';
-import { Duties } from './activity.js';
+import { Duties, RecentCrashes } from './activity.js';
 import { Act, Remedy, confirm } from './dialog.js';
 import { Money, StartingMachines, listStartingMachines } from './money.js';
 import { freshness, useAnswer } from './node.js';
@@ -34,7 +34,9 @@ const CAUSES = {
 
 const causesOf = (node) => node.causes ?? (node.unfit ? [{ kind: node.alive ? 'work' : 'silent',
   text: capital(node.unfit), remedy: null }] : []);
-const isPaused = (node) => causesOf(node).some((it) => it.remedy?.path === `/admin/nodes/${node.node_id}/resume`);
+const isPause = (cause) => /^\/admin\/nodes\/.+\/resume$/.test(cause.remedy?.path);
+const isPaused = (node) => causesOf(node).some(isPause);
+const causeName = (cause) => (isPause(cause) ? 'Paused' : CAUSES[cause.kind] ?? cause.kind);
 /** Whether anything but its owner's wish holds it back. */
 const hasReason = (node) => causesOf(node).length > 0 && !isPaused(node);
 const isMeasured = (node) => node.alive === false || isKnown(node.games_per_h);
@@ -118,6 +120,17 @@ const ORDERS = [
     'Removes the node and its key from the cluster. Its running jobs restart on other machines. Games that were copied to other nodes are kept.'],
 ];
 
+/** Whether an order would change anything. */
+const isOffered = (order, node) => ({ drain: !node.draining, pause: node.alive && !isPaused(node),
+  resume: node.draining || isPaused(node), remove: true })[order];
+
+/** A row says that a machine is alive until its lease expires. The Overview knows of an outage sooner. */
+function withOutage(node, outages) {
+  const outage = outages.find((condition) => condition.node === node.node_id);
+  return outage && node.alive ? { ...node, alive: false, games_per_h: 0,
+    causes: [{ kind: 'silent', text: outage.remedy, remedy: null }] } : node;
+}
+
 /** All about one machine, and what can be done with it. */
 function show(node) {
   const facts = [
@@ -141,8 +154,7 @@ function show(node) {
     title: name,
     content: html`<dl class="facts">${facts.map(([key, value]) => html`<dt>${key}</dt><dd>${value}</dd>`)}</dl>
       ${causesOf(node).map((cause) => html`<p class="s">${capital(cause.text)}</p>`)}
-      <div class="acts">${ORDERS.filter(([order]) => order !== 'resume' || node.draining
-        || isPaused(node)).map(
+      <div class="acts">${ORDERS.filter(([order]) => isOffered(order, node)).map(
         ([order, verb, text]) => html`<${Act}
           request=${{ title: `${verb} ${name}`, verb, text, path: `admin/nodes/${name}/${order}`,
           after: `${name}: done.` }} />`,
@@ -163,7 +175,7 @@ function Speed({ actual, expected, share }) {
 }
 
 const Cause = ({ cause, isCostly }) => html`<p class="cause">
-  <span class="tag"><${Sign} level=${isCostly ? 'warn' : 'step'} />${CAUSES[cause.kind] ?? cause.kind}</span>
+  <span class="tag"><${Sign} level=${isCostly ? 'warn' : 'step'} />${causeName(cause)}</span>
   <span class="s">${capital(cause.text)}</span>
 </p>`;
 
@@ -182,7 +194,7 @@ function Row({ node, minutes }) {
   return html`<tr>
     <td><button class="name" onClick=${() => show(node)}
       aria-haspopup="dialog">${node.node_id}</button> <span class="t s">${[roleName(node),
-        node.alive === false && 'down', node.draining && 'draining'].filter(Boolean).join(', ')}</span>
+        node.alive === false && 'down', node.draining && 'draining', isPaused(node) && 'paused'].filter(Boolean).join(', ')}</span>
       <p class="t f">${[node.versions?.ringrift, node.addresses?.[0]].filter(Boolean).join(' · ')}</p>
       <p class="t f">${node.hardware || `${num(node.cores)} cores`}</p></td>
     ${node.cores === 0 ? html`<td class="speed r f">–</td>`
@@ -260,10 +272,11 @@ export function Machines({ place, status }) {
   const usage = useAnswer('usage', 10);
   const costs = useAnswer('costs', 15).data;
   const starting = listStartingMachines(costs);
+  const outages = (status.data?.conditions ?? []).filter(({ type }) => type === 'NodeDown');
   const nodes = useMemo(() => {
     const rows = new Map(Object.entries(usage.data?.nodes ?? {}));
-    return (answer.data?.nodes ?? []).map((node) => ({ ...node, usage: rows.get(node.node_id) }));
-  }, [answer.data, usage.data]);
+    return (answer.data?.nodes ?? []).map((node) => ({ ...withOutage(node, outages), usage: rows.get(node.node_id) }));
+  }, [answer.data, usage.data, JSON.stringify(outages)]);
   const minutes = usage.data?.recent_minutes;
   const usageNote = usage.error && !record ? `Could not load the use of the machines. ${usage.error.message}` : usage.data?.note;
   const leader = nodes.find((node) => roleName(node) === 'leader');
@@ -271,7 +284,7 @@ export function Machines({ place, status }) {
   const fleet = useMemo(() => html`<${Fleet} nodes=${nodes} isOld=${isOld} />`, [nodes, isOld]); // up to 1,000 bars
   const wanted = text.trim().toLowerCase();
   const isFound = (it) => !wanted || [it.node_id, it.hardware, roleName(it), it.versions?.ringrift, it.addresses,
-    ...causesOf(it).flatMap((cause) => [CAUSES[cause.kind],
+    ...causesOf(it).flatMap((cause) => [causeName(cause),
     cause.text])].join(' ').toLowerCase().includes(wanted);
   const withReason = nodes.filter(hasReason).sort((a, b) => lostOf(b) - lostOf(a));
   const [reasons, calm] = useCalm(withReason.filter(isFound), (it) => it.node_id);
@@ -288,6 +301,7 @@ export function Machines({ place, status }) {
   if (starting.length > 0) sentences.unshift(`${capital(count(starting.length, 'rented machine is', 'rented machines are'))} starting.`);
   return html`
     <${Lead} text=${sentences[0]} second=${sentences.slice(1).join(' ')} />
+    <${RecentCrashes} />
     <${StartingMachines} machines=${starting} />
     <${Losses} losses=${lossesOf(slow)} expected=${expected} />
     ${nodes.length > 1 && html`<${Head} title=${`All ${num(total)}`}

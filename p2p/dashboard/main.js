@@ -2,13 +2,13 @@
 import { render } from './vendor/preact.mjs';
 import { useCallback, useEffect, useLayoutEffect, useRef, useState } from './vendor/hooks.mjs';
 import { Seats } from './board.js';
-import { Dialog, Resume, confirm, hasSignedIn, signIn, signOut } from './dialog.js';
+import { Dialog, Resume, confirm, signIn, signOut } from './dialog.js';
 import { Navigation } from './navigation.js';
 import { freshness, listen, now, useAnswer, useEvents } from './node.js';
 import { Overview } from './overview.js';
 import { Sign, html, useKept, useSeconds } from './parts.js';
 import { record } from './recorded.js';
-import { clock, exact, span } from './words.js';
+import { clock, exact, setNetNames, span } from './words.js';
 
 const VIEWS = {
   overview: { name: 'Overview', sign: 'M3 16V9M8 16V5M13 16v-5M18 16V3' },
@@ -38,16 +38,24 @@ const KEYS = [
 const STANDSTILL = /^(majority|failing|halted)/; // headlines that concern every view
 const THEMES = { auto: 'light dark', light: 'light', dark: 'dark' };
 
+function decodeWord(word) {
+  try {
+    return decodeURIComponent(word);
+  } catch {
+    return word; // someone has typed a % sign
+  }
+}
+
 /** The words of the address after #; the first is a view. */
 function usePlace() {
-  const read = () => decodeURIComponent(location.hash.slice(1)).split('/').filter(Boolean);
+  const read = () => location.hash.slice(1).split('/').filter(Boolean).map(decodeWord);
   const [place, setPlace] = useState(read);
   useEffect(() => {
     const change = () => setPlace(read());
     addEventListener('hashchange', change);
     return () => removeEventListener('hashchange', change);
   }, []);
-  return place[0] in VIEWS ? place : ['overview'];
+  return Object.hasOwn(VIEWS, place[0]) ? place : ['overview'];
 }
 
 const loadViews = () =>
@@ -146,18 +154,14 @@ function SignIn() {
   </form>`;
 }
 
+/** Only the node knows whether the cookie is valid, and what it allows. A view-only session gets both buttons. */
 function Session({ session, say }) {
-  if (hasSignedIn()) {
-    const end = async () => {
-      await signOut();
-      say('Signed out.');
-    };
-    return html`<button class="b q wide" onClick=${end}>Sign out</button>`;
-  }
-  if (session?.may.includes('change')) return null;
+  if (!session) return null;
+  const end = () => signOut().then(() => say('Signed out.'), (problem) => say(problem.message));
   const request = { title: 'Sign in', text: 'Changes need the admin token.', signsIn: true,
     after: 'Signed in.' };
-  return html`<button class="b wide" onClick=${() => confirm(request)}>Sign in</button>`;
+  return html`${!session.may.includes('change') && html`<button class="b wide" onClick=${() => confirm(request)}>Sign in</button>`}
+    ${session.signed_in && html`<button class="b q wide" onClick=${end}>Sign out</button>`}`;
 }
 
 function Page() {
@@ -165,11 +169,12 @@ function Page() {
   const [theme, setTheme] = useKept('theme', 'auto');
   const [said, say] = useState('');
   const main = useRef(null);
-  const session = useAnswer('session', 60);
+  const session = useAnswer('session', 15);
   const mayLook = session.data ? session.data.may.includes('look') : session.error?.status !== 401;
   const status = useAnswer(mayLook ? 'status' : null);
   const advice = useAnswer(mayLook ? 'advice' : null);
   const isKnown = [session, status, advice].some((it) => it.data !== undefined) || session.error !== null;
+  setNetNames(useAnswer(status.data ? 'models' : null, 20).data?.models ?? []);
   useKeys();
   useEvents(useCallback((event) => event.weight === 'outcome' && say(event.text), []));
   useEffect(() => {

@@ -8,11 +8,11 @@ import { GauntletGames, JobOf } from './links.js';
 import { DownloadButton, LabelButton, UploadButton } from './net_actions.js';
 import { now, useAnswer } from './node.js';
 import { Ago, Head, Lead, Missing, html } from './parts.js';
-import { stateAt } from './record.js';
+import { stateAt, turnAt } from './record.js';
 import { record } from './recorded.js';
 import { SearchBox, matchesQuery } from './search.js';
-import { againstBundled, capital, clock, digits, elo, isBundled, isKnown, modelName, netName, netRating, num, percent, plural,
-  span } from './words.js';
+import { againstBundled, capital, clock, digits, elo, isBundled, isKnown, modelName, netName, netRating, netVersion, num,
+  percent, plural, span } from './words.js';
 
 const SHOWN = 12;
 const AWAITED_SHOWN = 3; // machines without the champion that are named
@@ -51,7 +51,7 @@ function Decided({ position }) {
     { text: position.new.text, kind: 'new' },
   ];
   return html`<figure class="panel pad small">
-    <${Board} board=${game.data.board} cells=${cells} arrows=${arrows} label="Move ${position.ply}: ${position.says}" />
+    <${Board} board=${game.data.board} cells=${cells} arrows=${arrows} label="Turn ${turnAt(game.data, position.ply)}: ${position.says}" />
     <figcaption><${SeatSign} seat=${position.seat} /><span>${position.says} <a class="t f"
       href="#games/${position.id}/${position.ply}">watch</a></span></figcaption>
   </figure>`;
@@ -133,7 +133,7 @@ function Versions({ nets, champion, shown, distribution, pace, plan, upload, isP
   const needsOlder = isPartial && nets.length > 0 && (query !== '' || limit > SHOWN);
   const older = useAnswer(needsOlder ? `models?${new URLSearchParams({ game: nets[0].game, search: query })}` : null, 60);
   const listedMatches = nets.filter((net) =>
-    matchesQuery(query, net.name, net.note, netName(net), standing(net), net.sha256));
+    matchesQuery(query, net.name, net.note, netVersion(net), standing(net), net.sha256));
   const byDigest = new Map([...(older.data?.models ?? []), ...listedMatches].map((net) => [net.sha256, net]));
   const matches = [...byDigest.values()].sort((a, b) => b.at - a.at);
   const rows = matches.filter((net, index) => index < limit || net.name || net.role === 'champion');
@@ -144,7 +144,7 @@ function Versions({ nets, champion, shown, distribution, pace, plan, upload, isP
     ${pace && html`<p class="s pace">${pace}</p>`}
     ${plan?.length > 0 && html`<details class="s plan"><summary>Plan</summary>
       <ul>${plan.map((line) => html`<li>${line}</li>`)}</ul></details>`}
-    <section class="panel rows"><table>
+    <section class="panel rows nets"><table>
       <thead><tr><th>Net</th><th class="hid">Digest</th><th class="r">Wins vs bundled net</th><th
         class="r">Elo</th><th class="r hid">Champion for</th><th
         class="r hid">Installed on</th><th><span class="vh">What to do</span></th></tr></thead>
@@ -153,8 +153,8 @@ function Versions({ nets, champion, shown, distribution, pace, plan, upload, isP
           class=${net.sha256 === shown.sha256 ? 'shown' : ''}>
           <td class="net-name"><a href="#models/${net.sha256}"><b>${distinctName(net, nets)}</b></a> <span class="s">${standing(net)}</span></td>
           <td class="mono s hid">${digits(net.sha256)}</td>
-          <td class="r">${net.vs_bundled?.games ? percent(net.vs_bundled.share) : '–'}</td>
-          <td class="r">${isKnown(net.elo) ? netRating(net) : html`<span
+          <td class="r" data-label="Wins vs bundled net">${net.vs_bundled?.games ? percent(net.vs_bundled.share) : '–'}</td>
+          <td class="r" data-label="Elo">${isKnown(net.elo) ? netRating(net) : html`<span
             class="f">not rated</span>`}</td>
           <td class="r s hid">${net.reigns?.length ? span(reignedS(net)) : '–'}</td>
           <td class="r hid">${machines(distribution[net.sha256]?.nodes.length)}</td>

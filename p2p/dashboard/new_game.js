@@ -1,10 +1,11 @@
 // Starting a game: which board, against whom, from which seat.
 import { useRef, useState } from './vendor/hooks.mjs';
 import { SeatSign } from './board.js';
-import { Refused, ask, useAnswer } from './node.js';
+import { Refused, ask, renewRoute, useAnswer } from './node.js';
 import { Missing, html, useKept } from './parts.js';
+import { playerName, turnAt } from './record.js';
 import { Rules, useLessons } from './rules.js';
-import { isKnown, netRating, percent } from './words.js';
+import { isKnown, netName, netRating, percent } from './words.js';
 
 const SEATS = ['first', 'second', 'third', 'fourth'];
 const STRENGTHS = [
@@ -23,9 +24,8 @@ const effortOf = (text) => (text.endsWith('s') ? { seconds: parseFloat(text) } :
 /** An opponent in the menu. An Elo of the old scale is left out: it would be compared with the others. */
 function opponentOption(player) {
   const kind = ['beginner', 'casual'].includes(player.who) ? 'rule-based ' : '';
-  const prefix = player.who.startsWith('level:') ? 'neural net at ' : kind;
   const role = player.who === 'champion' ? ' (champion)' : '';
-  const parts = [`${prefix}${player.name}${role}`];
+  const parts = [`${kind}${player.sha256 ? netName(player) : playerName(player.name)}${role}`];
   if (player.vs_bundled?.games) parts.push(`wins ${percent(player.vs_bundled.share)} against the bundled net`);
   if (isKnown(player.elo)) parts.push(`Elo ${netRating(player)}`);
   return html`<option value=${player.who}>${parts.join(', ')}</option>`;
@@ -37,13 +37,14 @@ const keyOf = (id) => `ringrift.play.${id}`;
 export async function begin(request) {
   const { id } = await ask('play', { method: 'POST', body: request });
   sessionStorage.setItem(keyOf(id), JSON.stringify(request));
+  renewRoute('play');
   location.hash = `games/play/${id}`;
 }
 
 /** The request with which this tab has started a game; null if it has not. */
 export const requestOf = (id) => JSON.parse(sessionStorage.getItem(keyOf(id)));
 
-/** `given`: what the address has decided: `game`, `who`, or `from` (`{id, ply}` of a recorded game) with its `seat`. */
+/** `given`: what the address has decided: `game`, `who`, or `from` (`{id, ply}` of a recorded game) with its `seat` and `turn`. */
 function Form({ given, course, trained }) {
   const [kept, setGame] = useKept('play.game', null);
   const [chosen, setChosen] = useState(given.game);
@@ -80,7 +81,7 @@ function Form({ given, course, trained }) {
     }
   };
   return html`<form class="panel pad newgame" onSubmit=${send}>
-    <h2>${given.from ? `Continue from move ${given.from.ply}` : 'Play a game'}</h2>
+    <h2>${given.from ? `Continue from turn ${given.turn}` : 'Play a game'}</h2>
     <p class="s">New to RingRift? <a href="#games/learn">Take the lessons first</a>. Your moves are not used for training.</p>
     <label>Board
       <select value=${game} disabled=${Boolean(given.from)} onChange=${(event) => setChosen(event.target.value)}>
@@ -115,7 +116,8 @@ export function NewGame({ place, status }) {
   if (!course.data) return html`<div class="middle"><${Missing} what="the rules" answer=${course} /></div>`;
   if (isContinued && !recorded.data) return html`<div class="middle"><${Missing} what="this game" answer=${recorded} /></div>`;
   const ply = Number(second);
-  const given = isContinued ? { game: recorded.data.game, from: { id, ply }, seat: recorded.data.plies[ply]?.seat }
+  const given = isContinued ? { game: recorded.data.game, from: { id, ply }, seat: recorded.data.plies[ply]?.seat,
+    turn: turnAt(recorded.data, ply) }
     : { game: second, who };
   return html`<div class="middle"><${Form} key=${place.join('/')} given=${given} course=${course.data}
     trained=${status.data?.games ?? []} /></div>

@@ -34,7 +34,7 @@ export const now = () => record?.at ?? (Date.now() + aheadMs) / 1000;
 const urlOf = (path) => new URL(path.replace(/^\//, ''), ROOT);
 
 /** Sends a request and returns the JSON of its answer; throws Refused. */
-export async function ask(path, { method = 'GET', body } = {}) {
+export async function ask(path, { method = 'GET', body = undefined } = {}) {
   if (record) return contentOf(...recorded(path));
   const isRaw = body === undefined || body instanceof ArrayBuffer;
   let answer;
@@ -95,6 +95,11 @@ const renew = (path) => {
   const found = answers.get(path);
   if (found) found.askedAt = -Infinity;
 };
+
+/** Asks again at once for a route, whatever its query. */
+export function renewRoute(route) {
+  for (const path of answers.keys()) if (path.split('?')[0] === route) renew(path);
+}
 
 async function fetchAnswer(found) {
   found.isAsking = true;

@@ -1,6 +1,6 @@
 // What got stronger, what did it cost, and what comes next? `#overview/GAME` has the details of one game.
 import { useEffect, useState } from './vendor/hooks.mjs';
-import { RecentIncidents } from './activity.js';
+import { RecentCrashes, RecentIncidents } from './activity.js';
 import { Board } from './board.js';
 import { EloChart, eloNeeded, knownOpponents, referencePlayer } from './charts.js';
 import { Curves } from './curves.js';
@@ -8,7 +8,7 @@ import { Remedy } from './dialog.js';
 import { GameGrid, Outcome, Trend } from './game_grid.js';
 import { now, useAnswer } from './node.js';
 import { Ago, Head, Lead, Missing, Sign, html } from './parts.js';
-import { didSomething, seatNames, stateAt, useGrowing } from './record.js';
+import { didSomething, playerOf, stateAt, turnAt, useGrowing } from './record.js';
 import { record } from './recorded.js';
 import { Command, PeriodChoice, Summary } from './summary.js';
 import { againstBundled, isKnown, netName, netRating, num, percent, plural } from './words.js';
@@ -122,9 +122,9 @@ function SmallGame({ title, note, game, plies, place }) {
   const last = game.plies.slice(0, plies).findLast(didSomething);
   return html`<section class="panel pad small">
     <div class="head"><h2>${title}</h2><span class="t f">${note}</span></div>
-    <${Board} board=${game.board} cells=${cells} last=${last?.text} label="${game.game}, move ${plies}" />
+    <${Board} board=${game.board} cells=${cells} last=${last?.text} label="${game.game}, turn ${turnAt(game, plies)}" />
     <div class="acts"><a class="b" href="#${place}">Watch this game</a><span
-      class="t s">${last && `${seatNames(game)[last.seat - 1]} ${last.says}`}</span></div>
+      class="t s">${last && `${playerOf(game, last)} ${last.says}`}</span></div>
   </section>`;
 }
 
@@ -250,6 +250,7 @@ export function Overview({ place, status, advice }) {
 
   const isFirst = data.games.every((game) => !game.champion);
   return html`${top}
+    <${RecentCrashes} />
     ${advice.data?.hints?.map((hint) => html`<p class="s advice-hint">${hint}</p>`)}
     ${hasGrid && html`<${GameGrid} summary=${summary} />`}
     <${Troubles} problems=${problems} more=${advice.data?.more} />

@@ -11,9 +11,11 @@ export const PHASES = ['place', 'move', 'capture', 'line', 'region'];
 export const PHASE_NAMES = ['Place', 'Move', 'Capture', 'Line', 'Region'];
 
 export const COLOURS = ['red', 'blue', 'yellow', 'green'];
-const nameOf = (seat) => (isKnown(seat.version) ? netName(seat) : seat.name === 'person' ? 'human' : seat.name);
+/** The lowest level of the net gets a name of its own here, because a rule-based player is called beginner too. */
+export const playerName = (name) => (name === 'beginner level' ? 'entry-level net' : name.replace(/ level$/, ' net'));
+const nameOf = (seat) => (isKnown(seat.version) ? netName(seat) : seat.name === 'person' ? 'human' : playerName(seat.name));
 
-const ownGames = new Set(); // ids of the games that were saved on this page
+const ownGames = new Set(); // ids of the games that were played on this page
 export const markOwnGame = (id) => ownGames.add(id);
 
 /** "v14", "heuristic", by seat; players of one name are told apart by their colours. */
@@ -24,6 +26,22 @@ export function seatNames(game) {
   return names.map((name, seat) => (names.indexOf(name) === names.lastIndexOf(name) ? name
     : `${name} ${COLOURS[seat]}`));
 }
+
+/**
+ * The names by seat of those who played ply `number`. `game.seats` are the final seats, which a swap has exchanged.
+ * The plies that come from another game are named by their colours.
+ */
+export function namesAt(game, number, nameSeats = seatNames) {
+  if (number < game.continued_at) return COLOURS.slice(0, game.seats.length);
+  const isBeforeSwap = number <= game.plies.findIndex((ply) => ply.text === 'SW');
+  return nameSeats(isBeforeSwap ? { ...game, seats: game.seats.toReversed() } : game);
+}
+
+/** The name of whoever played one of the game's plies. */
+export const playerOf = (game, ply, nameSeats = seatNames) => namesAt(game, game.plies.indexOf(ply), nameSeats)[ply.seat - 1];
+
+/** The turn to which the position before ply `number` belongs. */
+export const turnAt = (game, number) => (game.plies[number] ?? game.plies.at(-1))?.turn ?? 1;
 
 /** "v14 vs v13", "v14 against itself". */
 export function titleOf(game) {

@@ -15,7 +15,11 @@ const listed = () => Object.entries(record.answers)
   .map(([, game]) => ({ ...game, plies: game.plies.length }))
   .sort((a, b) => b.at - a.at);
 
-if (record) record.answers.games = { games: listed() };
+if (record) record.answers.games = { games: listed(), configs: [...new Set(listed().map(({ game }) => game))].sort() };
+
+/** Whether a game is one of those that decided the gauntlet of a net. */
+const isOfGate = (row, net) => Object.entries(record.answers).some(([route, found]) => route.startsWith(`models/${net}/against/`)
+  && found.positions?.some(({ id }) => id === row.id));
 
 /** The status and the content of a recorded answer; the queries are those of the views. */
 export function recorded(path) {
@@ -28,6 +32,7 @@ export function recorded(path) {
   const rows = found[route].filter((row) =>
     ['game', 'kind', 'weight', 'node'].every((name) => !asked[name] || asked[name].split(',').includes(row[name]))
     && (!asked.model || row.net === asked.model || row.seats?.some((seat) => seat.sha256 === asked.model))
+    && (!asked.gate || isOfGate(row, asked.model))
     && (!asked.types || asked.types.split(',').includes(row.type))
     && (!asked.status || (asked.status === 'ended') === ENDED.includes(row.status)));
   const page = asked.newest ? rows.slice(-asked.limit) : rows.slice(0, asked.limit);

@@ -2,7 +2,7 @@
 import { useEffect, useMemo, useRef, useState } from './vendor/hooks.mjs';
 import { Board, SeatSign } from './board.js';
 import { Bar, html, useKept, useWidth } from './parts.js';
-import { PHASES, PHASE_NAMES, brief, didSomething, endingOf, seatNames, stateAt, valuesAt } from './record.js';
+import { PHASES, PHASE_NAMES, brief, didSomething, endingOf, namesAt, playerOf, stateAt, turnAt, valuesAt } from './record.js';
 import { Review, useReview } from './review.js';
 import { Share } from './share.js';
 import { Variation, useVariation } from './variation.js';
@@ -64,13 +64,13 @@ export const Legend = ({ children }) => html`<p class="t s legend"><span>3/2: a 
   ${' '}<span>small shapes: markers</span> <span>hatched: territory</span> <span>dashed: last move</span> ${children}</p>`;
 
 /** What was done in a turn so far. */
-export const TurnSoFar = ({ plies, name, isLast = false }) => plies.length > 0 && html`<section class="panel pad">
-  <h3>${isLast ? 'Last' : 'This'} turn: ${name}</h3>
+export const TurnSoFar = ({ plies, name }) => plies.length > 0 && html`<section class="panel pad">
+  <h3>This turn: ${name}</h3>
   <ol class="sofar">${plies.map((ply) => html`<li key=${ply.text}>${ply.says}</li>`)}</ol>
 </section>`;
 
 /** The chances of all seats over the game, one band on the other; lines and regions are diamonds, mistakes are dots. */
-function Chances({ game, number, onChange, names, mistakes }) {
+function Chances({ game, number, values, onChange, names, mistakes }) {
   const [box, width] = useWidth(600);
   const total = game.plies.length;
   const bands = useMemo(() => {
@@ -84,7 +84,6 @@ function Chances({ game, number, onChange, names, mistakes }) {
     const upper = bands.map((values, ply) => `${x(ply).toFixed(1)} ${below(values).toFixed(1)}`);
     return `M${upper.join('L')}H${width}V${CURVE_PX}H0z`;
   };
-  const values = valuesAt(game, number);
   const said = values ? names.map((name, seat) => `${name} has a ${percent(values[seat])} chance of winning`).join(', ')
     : 'chances of winning not known';
   const marks = game.plies.flatMap((ply, index) => (didSomething(ply) && ['line', 'region'].includes(ply.phase)
@@ -101,7 +100,7 @@ function Chances({ game, number, onChange, names, mistakes }) {
       ${mistakes.map((it) => html`<circle cx=${x(it.ply)} cy="7" r="4.5" class="mistake s${it.seat}" />`)}
     </svg>`}
     <input type="range" min="0" max=${total} value=${number} aria-label="Move"
-      aria-valuetext="Move ${number} of ${total}, ${said}" onInput=${(event) => onChange(Number(event.target.value))} />
+      aria-valuetext="Turn ${turnAt(game, number)}, step ${number} of ${total}, ${said}" onInput=${(event) => onChange(Number(event.target.value))} />
   </div>`;
 }
 
@@ -155,7 +154,7 @@ function turnFrom(game, number, step) {
 function Explained({ game, ply, latest, names, number }) {
   const shown = ply ?? latest;
   const text = ply ? `Next: ${names[ply.seat - 1]} ${ply.says}.` : isKnown(game.winner) ? endingOf(game, names) : latest
-    && `${names[latest.seat - 1]} ${latest.says}.`;
+    && `${playerOf(game, latest)} ${latest.says}.`;
   const done = turnBefore(game, number).filter(didSomething);
   return html`${shown && html`<${TurnSteps} phase=${shown.phase} done=${new Set(done.map((it) => it.phase))} />`}<p
     class="say">${text}</p>`;
@@ -179,9 +178,11 @@ export function Replay({ game: recording, first = null, isLive = false, say }) {
   const [showsSearch, setShowsSearch] = useKept('search', true);
   const number = Math.min(chosen ?? (isLive ? total : 0), total);
   const go = (to) => setChosen(isLive && to >= total ? null : Math.max(0, Math.min(total, to)));
-  const names = seatNames(game);
+  const names = namesAt(game, number);
   const ply = game.plies[number];
-  const values = review.values?.[number] ?? valuesAt(game, number);
+  const isDecided = !ply && isKnown(game.winner); // also by a resignation, which no search knows of
+  const values = isDecided ? game.seats.map((_, index) => Number(index + 1 === game.winner))
+    : review.values?.[number] ?? valuesAt(game, number);
   const mistake = mistakes.find((it) => it.ply === number);
   const variation = useVariation(game, mistake);
   const { cells, standing } = variation?.state ?? stateAt(game, number);
@@ -223,19 +224,18 @@ export function Replay({ game: recording, first = null, isLive = false, say }) {
   }, []);
 
   const seat = ply?.seat ?? game.winner ?? latest?.seat;
-  const title = ply || !isKnown(game.winner) ? `${titled(names[seat - 1] ?? 'The game begins')}${seat
-    ? `, turn ${(ply ?? latest).turn}` : ''}` : `${titled(names[seat - 1])} won`;
+  const title = isDecided ? `${titled(names[seat - 1])} won` : titled(names[seat - 1] ?? 'The game begins');
   return html`<section class="middle" aria-label="Board" ref=${middle}>
       <div class="head">
         <h2>${seat && html`<${SeatSign} seat=${seat} />`}${title}</h2>
-        <span class="t f">move ${num(number)} of ${num(total)}${isLive ? ' so far' : ''}</span>
+        <span class="t f">turn ${num(turnAt(game, number))} of ${num(turnAt(game, total))}${isLive ? ' so far' : ''}</span>
       </div>
       ${variation ? html`<${Variation} variation=${variation} tryUrl="#games/new/${game.id}/${number}" />`
         : html`<${Explained} game=${game} ply=${ply} latest=${latest} names=${names} number=${number} />`}
-      <${Board} board=${game.board} cells=${cells} last=${latest?.text} isGrid label="Board after move ${number}"
+      <${Board} board=${game.board} cells=${cells} last=${latest?.text} isGrid label="Board in turn ${turnAt(game, number)}"
         search=${showsSearch ? searched.map((it) => ({ text: it.text, share: it.visits / visits })) : []}
         owner=${(it) => `of ${names[it - 1]}`} ...${variation?.board} />
-      <${Chances} game=${game} number=${number} names=${names} mistakes=${mistakes} onChange=${go} />
+      <${Chances} game=${game} number=${number} values=${values} names=${names} mistakes=${mistakes} onChange=${go} />
       <div class="ctl">
         <button class="b" aria-label="Previous turn" onClick=${() => go(turnFrom(game, number, -1))}>⇤</button>
         <button class="b" aria-label="Previous move" onClick=${() => go(plyFrom(game, number, -1))}>←</button>
@@ -248,7 +248,7 @@ export function Replay({ game: recording, first = null, isLive = false, say }) {
     </section>
     <aside class="beside">
       <${SeatPanel} game=${game} names=${names} standing=${standing} values=${values} />
-      <${Review} review=${review} names=${names} number=${number} onShow=${showMistake} />
+      <${Review} review=${review} game=${game} number=${number} onShow=${showMistake} />
       ${!mistake && (game.searched || !review.values) && html`<${Searched} game=${game}
         ply=${ply ?? (isLive ? latest : null)} />`}
       <${TurnSoFar} plies=${turnBefore(game, number).filter(didSomething)} name=${names[seat - 1]} />

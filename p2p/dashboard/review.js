@@ -3,6 +3,7 @@ import { useEffect, useMemo, useState } from './vendor/hooks.mjs';
 import { SeatSign } from './board.js';
 import { Refused, ask } from './node.js';
 import { Bar, html } from './parts.js';
+import { namesAt, turnAt } from './record.js';
 import { record } from './recorded.js';
 import { isKnown, percent } from './words.js';
 
@@ -47,13 +48,13 @@ export function useReview(recording) {
   return { game, values, mistakes: study.data?.mistakes ?? [], study, isPossible, isWanted, start: () => setWanted(true) };
 }
 
-function Mistakes({ mistakes, names, number, onShow }) {
+function Mistakes({ mistakes, game, number, onShow }) {
   if (mistakes.length === 0) return html`<p class="s">The search found no serious mistakes.</p>`;
   const shown = mistakes.find((it) => it.ply === number);
   const level = mistakes.find((it) => it.level)?.level;
   return html`<p class="s">The costliest moves, with the chance of winning after the best move and after the one played:</p>
     <ol class="mistakes">${mistakes.map((it) => html`<li key=${it.ply}><button class="b" aria-pressed=${it === shown}
-      onClick=${() => onShow(it.ply)}><${SeatSign} seat=${it.seat} />${names[it.seat - 1]}, move ${it.ply}
+      onClick=${() => onShow(it.ply)}><${SeatSign} seat=${it.seat} />${namesAt(game, it.ply)[it.seat - 1]}, turn ${turnAt(game, it.ply)}
       <b>${percent(it.better_chance)} → ${percent(it.chance)}${it.level && '*'}</b></button></li>`)}</ol>
     ${level && html`<p class="t f">* Between ${level} players. The other chances assume expert play.</p>`}`;
 }

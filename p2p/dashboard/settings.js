@@ -1,7 +1,7 @@
 // The cluster-wide settings, the games in training, and the history of changes. The node validates every value.
 import { useState } from './vendor/hooks.mjs';
 import { Act } from './dialog.js';
-import { useAnswer } from './node.js';
+import { ask, useAnswer } from './node.js';
 import { Ago, Head, Lead, Missing, html } from './parts.js';
 import { SearchBox, matchesQuery } from './search.js';
 import { capital, count, listed, plural } from './words.js';
@@ -148,16 +148,33 @@ function History({ history, button }) {
         html`<${RevisionRow} key=${entry.revision} entry=${entry} button=${button} />`)}</tbody></table></section>`}`;
 }
 
+/**
+ * With the revision, the node refuses a change that is based on values that someone else has since replaced.
+ * The dialog then shows what has changed, and its next attempt is based on that.
+ */
+function basedOn(config, request) {
+  let known = config;
+  const refused = async (problem) => {
+    const latest = problem.status === 409 && await ask('config/cluster').catch(() => null);
+    if (!latest || latest.revision === known.revision) return null;
+    const before = new Map(known.settings.map(({ key, value }) => [key, formatValue(value)]));
+    const changes = latest.settings.filter(({ key, value }) => before.get(key) !== formatValue(value))
+      .map(({ key, value }) => `${key} is now ${formatValue(value)}`);
+    known = latest;
+    return `The settings were changed in the meantime${changes.length ? `: ${listed(changes)}` : ''}. Confirm again to make your change as well.`;
+  };
+  return { ...request, refused, readFields: (form) => ({ ...request.readFields?.(form), revision: known.revision }) };
+}
+
 export function Settings({ place, session, status }) {
   const config = useAnswer('config/cluster');
   const history = useAnswer('config/history');
   if (!config.data) return html`<h1 class="vh">Settings</h1><${Missing} what="the settings" answer=${config} />`;
-  const { settings, revision, writable, reason } = config.data;
+  const { settings, writable, reason } = config.data;
   const isAdmin = session?.may.includes('change');
   const done = () => [config, history].forEach((response) => response.again());
-  // With the revision, the node refuses a change that is based on values that someone else has since replaced
   const button = (text, request, kind) => writable && isAdmin && html`<${Act} kind=${kind} label=${request.title}
-    request=${{ ...request, body: { ...request.body, revision }, done }}>${text}<//>`;
+    request=${basedOn(config.data, { ...request, done })}>${text}<//>`;
   const values = Object.fromEntries(settings.map(({ key, value }) => [key, value]));
   const customized = settings.filter((setting) => setting.is_set).length;
   const showsHistory = place[1] === 'history';

@@ -18,7 +18,7 @@ function download(name, type, text) {
 function recordOf(game) {
   const players = game.seats.length;
   return JSON.stringify({ id: game.id, bd: game.game.split('_')[0], n: players, sw: Number(players === 2),
-    plies: game.plies.map((it) => it.text), end: null });
+    plies: game.plies.map((it) => it.text), end: game.winner ? { r: game.reason, w: game.winner, n: game.plies.length } : null });
 }
 
 /** A copy of an SVG element that looks the same without the page's styles. */

@@ -32,7 +32,7 @@ export const Command = ({ statement }) => statement.command && html`${statement.
 function Cost({ cost }) {
   return html`<section class="panel pad answer" aria-label="Cost">
     <p class="t f caption">Cost${cost.stage !== 'none' && html`<a href="#machines">Rental details</a>`}</p>
-    <div class="spent"><h2>${cost.text}</h2>${cost.command && html`<${Act} request=${END_ALL}>Stop renting<//>`}</div>
+    <div class="cost-line"><h2>${cost.text}</h2>${cost.command && html`<${Act} request=${END_ALL}>Stop renting<//>`}</div>
     <p class="s">${cost.detail} ${record && html`<${Command} statement=${cost} />`}</p>
   </section>`;
 }

@@ -44,13 +44,23 @@ export const digits = (sha256) => (sha256 ?? '').slice(0, 12).replace(/(.{4})(?=
 export const isBundled = (net) => net?.vs_bundled?.games === 0;
 
 /** "v14", the name of a bundled net, or the digest of a net without a number. */
-export function netName(net) {
+export function netVersion(net) {
   if (isBundled(net)) return net.vs_bundled.opponent;
   return isKnown(net?.version) ? `v${net.version}` : digits(net?.sha256).slice(0, 9) || 'unknown';
 }
 
+let givenNames = new Map(); // by digest
+
+/** Takes the names that users have given to nets from the rows of /models, so that every view can use them. */
+export function setNetNames(models) {
+  givenNames = new Map(models.filter((net) => net.name).map((net) => [net.sha256, net.name]));
+}
+
+/** The name that a user has given to a net, or else its version. */
+export const netName = (net) => givenNames.get(net?.sha256) ?? netVersion(net);
+
 /** For rows of /models, whose `name` is one that a user gave. */
-export const modelName = (net) => net?.name || netName(net);
+export const modelName = (net) => net?.name || netVersion(net);
 
 export function span(seconds) {
   if (!isKnown(seconds)) return 'unknown';

@@ -138,6 +138,12 @@ class Page:
         for event in ("mouseMoved", "mousePressed", "mouseReleased"):
             await self.call("Input.dispatchMouseEvent", type=event, x=x, y=y, button="left", clickCount=1)
 
+    async def tap(self, element: str) -> None:
+        """Touch the middle of an element, which must be in view already."""
+        x, y = await self.until(MIDDLE.replace("ELEMENT", element).replace("found.scrollIntoView", "void "))
+        await self.call("Input.dispatchTouchEvent", type="touchStart", touchPoints=[{"x": x, "y": y}])
+        await self.call("Input.dispatchTouchEvent", type="touchEnd", touchPoints=[])
+
     async def picture(self) -> bytes:
         """What the window shows, as PNG."""
         return base64.b64decode((await self.call("Page.captureScreenshot"))["data"])

@@ -2,7 +2,7 @@
 
 from tests.browser.chromium import Page
 
-PLY = "Number(document.querySelector('.middle .head span')?.innerText.replace(/\\D/g, ''))"  # how many were played
+PLY = "Number(document.querySelector('.middle')?.dataset.plies)"  # how many were played
 STATE = """(() => {  // 'over', 'choice' in a list, 'board'; '' while another player thinks
   const title = document.querySelector('.middle h2')?.innerText ?? '';
   const focused = document.activeElement;

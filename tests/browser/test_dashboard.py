@@ -134,7 +134,6 @@ def test_every_action_has_its_keys():
         assert "/admin/rollback" in orders[-1]
         await change_budget(page)
         assert orders[-1] == "/admin/budget {'budget_dollars': 55}"
-        await page.js("sessionStorage.clear()")
         prepared.cluster.may = ("look", "play")
         await go(page, "jobs/training-square8_2p-t1")
         await page.open(f"{prepared.url}#jobs/training-square8_2p-t1")
@@ -188,7 +187,7 @@ def test_a_whole_game_is_played_by_keyboard_alone():
         await page.press("Tab", "Tab", "Tab", "Enter")
         await play_by_keys(page)
         await page.press("Tab", "Enter")
-        await page.until("/^Saved/.test(document.querySelector('.said').innerText)")
+        await page.until("document.querySelector('.review')")
 
     browse(use)
 

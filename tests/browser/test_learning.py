@@ -84,7 +84,7 @@ def test_all_lessons_are_solved_with_the_mouse_and_lead_to_a_game_with_the_same_
 async def play_and_resign(page: Page) -> None:
     """A hint, a turn that is taken back and one that stays; then the game is given up."""
     await page.click(button("Show a hint"))
-    await page.until(shows("In your place, the computer places", ".hint"))
+    await page.until(shows("In your place, the computer:\n\nplaces", ".hint"))
     for is_kept in (False, True):
         await choose(page, Game.start(GAME), OPENING[0])
         await page.click(f"document.querySelector('.hit[aria-selected]') && {cell('1,0')}")
@@ -93,7 +93,7 @@ async def play_and_resign(page: Page) -> None:
             await page.click(button("Take back turn"))
             await page.until(f"{PLY} === 0")
     await page.click(button("Resign"))
-    await page.click(button("Confirm resignation"))
+    await page.click("document.querySelector('dialog[open] .p')")
     await page.until(shows("beginner won by resignation."))
 
 
@@ -112,12 +112,13 @@ def test_a_game_has_hints_takebacks_resignation_downloads_a_review_and_a_rematch
             await page.click(button(name))
         record, picture = await page.js("Promise.all(saved.map(it => it.text()))")
         assert Game.from_json(json.loads(record)).plies[:2] == list(OPENING[:2])
+        assert json.loads(record)["end"].items() >= {"r": "resigned", "w": 2}.items()
         assert "rgb(201, 56, 26)" in {it.get("fill") for it in fromstring(picture).iter()}
         await page.js("Object.defineProperty(navigator, 'clipboard', { value: undefined })")
         await page.click(button("Copy link"))
         await page.until("document.querySelector('dialog[open]')?.innerText.includes(location.href)")
         await page.press("Escape")
-        await page.click(button("Save and review"))
+        await page.click(button("Review game"))
         await page.until(shows("no serious mistakes", ".review"))
         assert await page.js(shows("red (you)", ".seat"))
         await page.js("history.back()")
@@ -166,7 +167,7 @@ def test_a_review_leads_to_the_better_move_a_puzzle_is_solved_and_games_are_filt
         await page.click(button("70% → 10%"))
         await page.until(f"{shows('Better (A): moves up.')} && document.querySelectorAll('.board .arrow').length === 2")
         await page.click(button("Try it from here"))
-        await page.until(shows("Continue from move 5"))
+        await page.until(shows("Continue from turn 2"))
         await page.click(button("Puzzles"))
         (puzzle,) = prepared.played.studied[f"/puzzles/{GAME}-recorded"].puzzles
         names = recording(GAME).board.names

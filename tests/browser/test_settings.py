@@ -118,9 +118,11 @@ async def edit_after_another_admin(page, node):
     await open_dialog(page, "Edit training.size")
     await post(page, "admin/config", {"set": {"training.size": "small"}})
     await page.click("document.querySelector('dialog .p')")
-    assert "revision" in await page.until("document.querySelector('dialog .error').innerText")
+    assert "training.size is now small" in await page.until("document.querySelector('dialog .error').innerText")
     assert "409" in page.errors.pop()
     assert await get_value(node, "training.size") == "small"
+    await submit(page)
+    assert await get_value(node, "training.size") != "small"
 
 
 def test_an_admin_changes_settings_and_a_viewer_only_reads_them(node):

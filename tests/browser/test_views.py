@@ -134,3 +134,47 @@ def test_a_small_cluster_claims_nothing_that_it_does_not_know():
         page.ignore_errors("net::ERR")
 
     browse(use)
+
+
+def with_changes(found: BaseModel, path: str) -> object:
+    """A net has a name, a node is down before its lease expires, and queued jobs are left from an earlier run."""
+    answer = found.model_dump(mode="json", by_alias=True)
+    if path == "/models":
+        for net in answer["models"]:
+            net["name"] = "Night owl" if net["sha256"] == digest("hex8_2p", 6) else ""
+    elif path == "/status":
+        answer["conditions"] = [{"type": "NodeDown", "node": "node-002", "remedy": "Check the machine."}]
+    elif path == "/jobs":
+        for job in answer["jobs"]:
+            if job["status"] == "queued":
+                job.update(reason="the node is shutting down", attempts=0)
+    return answer
+
+
+def test_all_views_agree_on_names_outages_and_pauses():
+    async def use(page: Page, prepared: FakeDashboardApi) -> None:
+        prepared.changed = with_changes
+        await page.look(390, 720)
+        await page.open(prepared.url)
+        for place, where in (("overview", ".big"), ("jobs/training-hex8_2p-t3", ".job"), ("models", ".lineage")):
+            await go(page, place)
+            await page.until(f"document.querySelector('{where}')?.innerText.includes('Night owl')")
+        label = "getComputedStyle(document.querySelector('.nets td.r'), '::before').content"
+        assert await page.js(label) == '"Wins vs bundled net"'
+        await page.until("performance.getEntries().some(it => it.name.includes('gate=latest'))")
+
+        await go(page, "jobs")
+        await shows(page, "Waiting")
+        assert "shutting down" not in await page.js(MAIN)
+        await page.open(f"{prepared.url}#machines/100%")
+        await page.until("document.querySelector('input[type=search]')?.value === '100%'")
+        await page.until(
+            "[...document.querySelectorAll('.money .bar')].filter(it => it.clientWidth > 200).length === 2"
+        )
+        for node, text in (("node-002", "Down"), ("node-009", "Paused")):
+            await page.open(f"{prepared.url}#machines/{node}")
+            await page.until(f"document.querySelector('.machines .tag')?.innerText === '{text}'")
+        await page.click("document.querySelector('.name')")
+        assert "Pause" not in await page.until("document.querySelector('dialog[open] .acts')?.innerText")
+
+    browse(use)

@@ -1,6 +1,6 @@
 """Handlers that open and end browser sessions, and say what a caller may do.
 
-GET    /session   200 {"principal", "may"}, also without a credential
+GET    /session   200 {"principal", "may", "signed_in"}, also without a credential
 POST   /session   {"token": "..."}: 200 {"principal"} and a cookie that only pages of this node can use
 DELETE /session   200; the cookie is no longer valid
 """
@@ -45,7 +45,9 @@ def login_session_handlers(gate: auth_middleware.AuthDependencies, chance: Calla
         caller = auth_middleware.identify_caller(gate, request)
         name = NOBODY if caller is Principal.ANYBODY else caller.value
         permissions = tuple(permission for permission, principals in PERMISSIONS.items() if caller in principals)
-        response = json_response(WhoAmIResponse(principal=name, may=permissions))
+        cookie = request.cookies.get(auth_middleware.session_cookie_name(request), "")
+        signed_in = gate.sessions.authenticate(cookie, gate.monotonic()) is not None
+        response = json_response(WhoAmIResponse(principal=name, may=permissions, signed_in=signed_in))
         response.headers["Cache-Control"] = "no-store"
         return response
 

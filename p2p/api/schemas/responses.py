@@ -174,6 +174,7 @@ class WhoAmIResponse(StateRecord):
 
     principal: str  # `nobody` without any permission
     may: tuple[str, ...]
+    signed_in: bool = False  # whether the request has the cookie of a valid session
 
 
 class LogoutResponse(StateRecord):
