@@ -12,13 +12,15 @@ from managers.state.state_machine import StateMachine
 from p2p.membership.addresses.monitor import OwnAddressMonitor
 from p2p.membership.addresses.moved_voters import MovedVoterFinder
 from p2p.membership.join import client
+from tests.property import SCALE
 from tests.support.nodes.process_cluster import is_converged
 from tests.support.system.archives import unpack
 from tests.support.virtual.cluster import virtual_cluster
 
 LOGS = Path(__file__).parents[1] / "released" / "logs.tar.xz"
 VOTERS = ("node-1", "node-2", "node-3")
-KILLS = 20
+KILLS = 2 * SCALE  # RINGRIFT_TEST_SCALE=10 kills at 20 moments
+WRITES_MAX = 8  # the state is migrated by then
 
 
 @pytest.fixture
@@ -63,9 +65,11 @@ def test_any_majority_upgrades_the_cluster_and_the_last_voter_follows(old_cluste
     check_nothing_is_lost(old_cluster)
 
 
-@pytest.mark.parametrize("writes", range(1, KILLS + 1))
-def test_nodes_that_are_killed_during_the_upgrade_lose_nothing(old_cluster, writes):
-    """One, two or all nodes are killed after so many writes to their logs."""
+@pytest.mark.parametrize("seed", range(KILLS))
+def test_nodes_that_are_killed_during_the_upgrade_lose_nothing(old_cluster, seed):
+    """One, two or all nodes are killed after a random number of writes to their logs."""
+    rng = Random(seed)
+    writes = rng.randint(1, WRITES_MAX)
     sizes = set()
 
     def has_written():
@@ -74,7 +78,7 @@ def test_nodes_that_are_killed_during_the_upgrade_lose_nothing(old_cluster, writ
 
     start(old_cluster, *VOTERS)
     assert old_cluster.scheduler.run(old_cluster.wait_s, has_written)
-    victims = Random(writes).sample(VOTERS, 1 + writes % 3)
+    victims = rng.sample(VOTERS, 1 + seed % 3)
     for name in victims:
         old_cluster.kill(name)
     start(old_cluster, *victims)

@@ -78,7 +78,7 @@ class Cluster:
     async def request(
         self, node: str, method: str, path: str, body: bytes = b"", *, timeout_s: float, bytes_max: int
     ) -> bytes:
-        assert (method, path) == ("POST", "/cluster/heartbeat?gauges=1&extended=1")
+        assert (method, path) == ("POST", "/cluster/heartbeat")
         if self.down:
             raise UnreachableError(node, "it is down")
         if self.refuses:
