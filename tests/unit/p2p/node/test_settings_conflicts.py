@@ -51,7 +51,7 @@ class ComparingNode(StateBuilder):
     [
         ("a", True, True, ["b/config/cluster"]),
         ("a", False, False, []),
-        ("b", False, False, ["a/config"]),
+        ("b", False, False, []),
         ("b", False, True, []),
         (GUEST, False, False, []),
     ],

@@ -38,11 +38,11 @@ def test_the_archive_is_sent_once_and_the_installers_warnings_are_passed_on(mach
 def test_the_script_gets_the_secrets_and_the_programs_through_its_input(machine, programs, folder):
     target = SshRolloutTarget(HOST, ReleaseArchive(b"archive", programs), {"TOKEN": "a secret"})
     run_virtual(target.start_release("gpu-2:8770"))
-    run_virtual(target.roll_back())
-    start, rollback = machine.inputs
+    run_virtual(target.stop_other_release())
+    start, stop = machine.inputs
     assert start.startswith(f"export TOKEN='a secret'\nexport RINGRIFT_PROGRAMS={folder}\n")
     assert start.endswith("release.sh start gpu-1 gpu-2:8770\n")
-    assert rollback.endswith("release.sh back\n")
+    assert stop.endswith("release.sh stop\n")
 
 
 def test_other_sources_or_programs_are_another_release():

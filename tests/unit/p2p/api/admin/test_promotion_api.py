@@ -165,7 +165,7 @@ def test_the_expert_of_the_node_can_be_asked_for(tmp_path, nets):
         return await post(client, "/admin/promote", {"model_path": "expert", **HEX8})
 
     status, ticket = asked(tmp_path, nets, ask)
-    expert = expert_net_path(KEY, "expert-v2")  # this state has schema 1, which allows no later net
+    expert = expert_net_path(KEY)
     assert (status, ticket["number"]) == (202, ticket_number(str(file_sha256(expert))))
 
 

@@ -328,7 +328,7 @@ def test_a_follower_sleeps_until_an_event_and_then_ticks_at_once():
     parts.raft.may_lead = True
     parts.links.longest_round_trip_s = lambda: 0.2
     events = [
-        partial(runner.on_connected, "b", 2),
+        partial(runner.on_connected, "b"),
         partial(runner.on_frame, "b", b""),
         partial(runner.on_disconnected, "b"),
         partial(runner.handle_control_message, ResyncFromLeader()),
