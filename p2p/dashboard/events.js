@@ -81,7 +81,10 @@ function placeOf({ type, payload }) {
 
 /** A text with the name of each net before its digest, as in the other views. */
 const named = (text, versions) =>
-  text.replace(/(?<!v\d+ \()\b[0-9a-f]{10}\b/g, (digest) => (versions.get(digest) ? `${versions.get(digest)} (${digest})` : digest));
+  text.replace(/v\d+ \(([0-9a-f]{10})\)|(?<!v\d+ \()\b[0-9a-f]{10}\b/g, (match, afterVersion) => {
+    const digest = afterVersion ?? match;
+    return versions.get(digest) ? `${versions.get(digest)} (${digest})` : match;
+  });
 
 function Row({ row, times, versions }) {
   if (row.gap) return html`<tr class="group"><td colspan="3">Some events before <${Ago} at=${row.timestamp}

@@ -138,7 +138,7 @@ export function Play({ place: [id], status, say }) {
   const title = isOver ? `${titled(names[game.winner - 1])} won` : game.thinking
     ? `${titled(names[game.to_move - 1])} is thinking` : 'Your turn';
   const swapped = latest?.text === 'SW' ? `Sides were swapped: you now play ${COLOURS[person - 1]}. ` : '';
-  const askHint = () => played.once(async () => setHint({ ...await played.post('hint'), game }));
+  const askHint = () => played.attempt(async () => setHint({ ...await played.post('hint'), game }));
   return html`<section class="middle" aria-label="Board" ref=${middle} data-plies=${total}>
       <div class="head"><h2 aria-live="polite">${html`<${SeatSign} seat=${isOver ? game.winner : game.to_move}
         />`}${title}</h2><span class="t f">turn ${num(game.turns)}</span></div>

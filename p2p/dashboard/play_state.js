@@ -40,10 +40,8 @@ export function usePlayed(id) {
       setPollError(asRefusal(problem));
     }
   };
-  /** Runs an action unless another one is running, and returns whether it has succeeded. */
-  const once = async (action) => {
-    if (isSending.current) return false;
-    isSending.current = true;
+  /** Runs an action, and returns whether it has succeeded. */
+  const attempt = async (action) => {
     setFailure(null);
     try {
       await action();
@@ -53,9 +51,14 @@ export function usePlayed(id) {
       await catchUp();
       setFailure({ error, changes: NO_RESPONSE.includes(error.status) ? game.changes : latest.current.changes });
       return false;
-    } finally {
-      isSending.current = false;
     }
+  };
+  const once = async (action) => {
+    if (isSending.current) return false;
+    isSending.current = true;
+    return attempt(action).finally(() => {
+      isSending.current = false;
+    });
   };
   /** Every action names the position that was shown when it was chosen. */
   const post = (action, body = {}) => ask(`${path}/${action}`, { method: 'POST', body: { ...body, changes: game.changes } });
@@ -81,5 +84,5 @@ export function usePlayed(id) {
     };
   }, [path, isWaiting, hasEnded]);
   const error = pollError ?? (failure && failure.changes === game?.changes ? failure.error : null);
-  return { game, error, again: catchUp, play, change, post, once };
+  return { game, error, again: catchUp, play, change, post, attempt, once };
 }
