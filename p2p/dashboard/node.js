@@ -33,8 +33,12 @@ export const now = () => record?.at ?? (Date.now() + aheadMs) / 1000;
 
 const urlOf = (path) => new URL(path.replace(/^\//, ''), ROOT);
 
-/** Sends a request and returns the JSON of its answer; throws Refused. */
-export async function ask(path, { method = 'GET', body = undefined } = {}) {
+/**
+ * Sends a request and returns the JSON of its answer; throws Refused.
+ * @param {string} path
+ * @param {{ method?: string, body?: any }} [options]
+ */
+export async function ask(path, { method = 'GET', body } = {}) {
   if (record) return contentOf(...recorded(path));
   const isRaw = body === undefined || body instanceof ArrayBuffer;
   let answer;
