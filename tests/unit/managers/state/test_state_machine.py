@@ -153,6 +153,8 @@ def _join_fully(cluster: StateBuilder) -> None:
     cluster.join("guest.10000004")
     cluster.do(asked.ReportSelfplayCount(game=GAME, node="guest.10000004", count={"games": 1}))
     cluster.do(asked.RemoveMember(node="guest.10000004"))
+    cluster.join("removed")
+    cluster.do(asked.RemoveMember(node="removed", is_final=True))
 
 
 def _train_everything(cluster: StateBuilder, net: str) -> None:

@@ -36,9 +36,7 @@ def test_the_address_and_the_gpu_model_are_published_when_they_change(build_node
 
 
 @pytest.mark.parametrize("session", [2])
-def test_nothing_is_proposed_before_the_session_has_joined_or_in_an_old_schema(
-    build_node, monkeypatch, session, schema
-):
+def test_nothing_is_proposed_before_the_session_has_joined(build_node, monkeypatch, session):
     node = build_node("a")
     node.session = session
     node.jobs.host.trusted_network = "192.0.2.0/24"

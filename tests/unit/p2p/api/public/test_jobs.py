@@ -82,8 +82,6 @@ def test_the_log_of_a_job_elsewhere_comes_from_its_node():
         assert found == {"lines": ["x"], "next": 2, "ended": False, "node": "b"}
         path = f"/jobs/{job}/log?from=0"
         assert await message(client, path, 503) == "b has this information, but cannot be reached: b: it is down"
-        door.peer_responses["b", path] = CallRefusedError("b", 404, "not_found", "there is no such path", {})
-        assert await message(client, path, 503) == "b has this information, but is running an older version: update it"
         door.peer_responses["b", path] = CallRefusedError("b", 404, "not_found", "b does not keep it", {})
         assert await message(client, path, 404) == "b does not keep it"
         assert "unknown job nothing" in await message(client, "/jobs/nothing/log", 404)

@@ -131,7 +131,6 @@ def test_the_rows_are_made_once_a_second_but_at_once_when_a_member_changes():
     "leader",
     [
         None,
-        {"nodes": [{"node_id": "x", "self": True}]},  # of an older version: it has no causes
         CallRefusedError("a", 403, "not_allowed", "no", {}),
     ],
 )

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from p2p.membership.addresses.dial_back import KeyProofRequest
+from p2p.membership.addresses.dial_back import KeyProof, KeyProofRequest
 from p2p.membership.join import client
 from p2p.membership.join.client import KeyProofClient, PeerError
 from tests.support.system.threadless_loop import threadless
@@ -34,7 +34,6 @@ def http(monkeypatch):
     [
         ("no_credential", "it requires the cluster token"),
         ("wrong_token", "its cluster token is different"),
-        ("not_found", "update it"),
         ("busy", "a:1: try later"),
     ],
 )
@@ -60,6 +59,6 @@ async def test_the_latest_invalid_responses_are_remembered_until_a_valid_one(htt
             await prover.request_key_proof(address, REQUEST)
         assert prover.last_proof_failure(address) is not None
     http.status = 200
-    http.content = b'{"signature": "x"}'
+    http.content = KeyProof(signature="x").model_dump_json().encode()
     await prover.request_key_proof("b:1", REQUEST)
     assert (prover.last_proof_failure("a:1"), prover.last_proof_failure("b:1")) == (None, None)
