@@ -117,6 +117,7 @@ async def _check_accounts(preview: RentPreview, keys: Mapping[str, SecretToken])
     providers = sorted(keys.keys() & {request.provider for request in rental.machines})
     errors = []
     other_machines = list[str]()
+    own_prefixes = () if preview.costs.name_prefix is None else (preview.costs.name_prefix,)
     for name in providers:
         account = open_provider_client(name, keys[name], SteadyClock(), rental.provider_urls[name])
         try:
@@ -128,7 +129,7 @@ async def _check_accounts(preview: RentPreview, keys: Mapping[str, SecretToken])
         except TimeoutError:  # a long list takes minutes, so this does not show that the account is unusable
             typer.echo(f"warning: could not check your account at {name} within {OFFERS_S:g} s", err=True)
         else:
-            other_machines += list_other_machines(machines, preview.costs.name_prefix)
+            other_machines += list_other_machines(machines, own_prefixes)
     return errors if len(errors) == len(providers) else [], other_machines
 
 
