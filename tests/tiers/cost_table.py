@@ -35,7 +35,7 @@ SMOKE_TESTS = frozenset(
 WIRING_FILES = frozenset(
     {
         "tests/unit/managers/promotion/test_uploads.py",
-        "tests/unit/p2p/membership/test_schema_upgrade.py",
+        "tests/unit/managers/state/test_migrations.py",
         "tests/unit/p2p/node/test_orchestrator.py",
         "tests/virtual/test_cluster_settings.py",
         "tests/virtual/test_conditions.py",
