@@ -182,6 +182,7 @@ def test_a_joining_node_awaits_the_net_of_the_only_member(installer, world):
 
 
 def test_a_full_disk_is_a_finding_and_the_next_look_succeeds(installer, world, nets, monkeypatch):
+    installer._write_ratings(world.state.learners.values())  # so that the net is the first file to be written
     with monkeypatch.context() as disk:
         full_disk_at(disk, 0)
         (finding,) = installer.install_champions(world.state, START)
@@ -199,6 +200,7 @@ def test_a_history_that_cannot_be_written_is_a_finding_and_the_next_look_succeed
     world.force_promote(nets[1].sha256)
     world.do(RollBack(game=GAME, expected=nets[1].sha256, to=nets[0].sha256, trigger="manual", reason="weak"))
     installer.registry.block(nets[1].sha256, "weak", NOW)
+    installer._write_ratings(world.state.learners.values())
     with monkeypatch.context() as disk:
         full_disk_at(disk, 0)
         (finding,) = installer.install_champions(world.state, START)
@@ -236,7 +238,8 @@ def test_without_sync_staging_nothing_is_copied(tmp_path, installer, world):
 def test_a_staging_folder_that_cannot_be_written_is_said_and_tried_again(tmp_path, world, nets):
     installer = installer_of(tmp_path, nets, sync_staging=True)
     (tmp_path / "staging").write_text("in the way")
-    assert [finding.reason for finding in installer.install_champions(world.state, START)] == ["Installed", "Failed"]
+    reasons = [finding.reason for finding in installer.install_champions(world.state, START)]
+    assert reasons == ["Failed", "Installed", "Failed"]  # neither the ratings nor the net can be staged
     assert file_sha256(canonical(installer)) == nets[0].sha256
     (tmp_path / "staging").unlink()
     installer.install_champions(world.state, START)

@@ -338,26 +338,19 @@ class TokenlessNode:
     async def request(self, *_, headers, **_limits):
         return self.status, "text/plain", headers.get("Authorization", "").encode()
 
-    async def mark_as_error(self, _content):
-        return b"an error"
-
     async def handle(self, locality=ConnectionLocality.LOOPBACK, cookies=(), grant=None):
         # The header is a web server's password, which must not go to the leader in place of a token.
         request = FakeRequest("POST", "/admin/halt", cookies=cookies, headers={"Authorization": "Basic YTpi"})
         request.update({PEER: SimpleNamespace(kind=locality), GRANT: grant})
         forwarder = leader_forwarder.LeaderForwarder(self, self, cluster=self)
-        return await forwarder.wrap_handler(None, leader_forwarder.ForwardedBodyRewriters(error=self.mark_as_error))(
-            request
-        )
+        return await forwarder.wrap_handler(None)(request)
 
 
 @threadless
-async def test_a_sessions_token_goes_to_the_leader_and_only_errors_are_rewritten_as_errors(monkeypatch):
+async def test_a_sessions_token_goes_to_the_leader(monkeypatch):
     node = TokenlessNode(monkeypatch)
     grant = AccessGrant(Principal.ADMIN, token=SecretToken("the-token-of-a-session", "a test"))
     assert (await node.handle(grant=grant)).body == b"Bearer the-token-of-a-session"
-    node.status = 409
-    assert (await node.handle()).body == b"an error"
     await asyncio.sleep(2 * leader_forwarder.SUSPECT_LEADER_S)
     assert node.suspected == []
 
