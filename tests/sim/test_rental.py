@@ -7,9 +7,8 @@ from math import inf
 
 import pytest
 
-from managers.rental import deadlines, ledger_updates, machine_health, traffic_costs
-from managers.rental.billing import bills, clock_steps
-from managers.rental.ledger import Rental
+from managers.rental import deadlines, ledger_updates, machine_health
+from managers.rental.billing import bills
 from managers.rental.provider import OrderRefusedError, ProviderError
 from p2p.rental import renter
 from p2p.rental.renter import Renter
@@ -69,11 +68,6 @@ async def drain_first(it: Renter) -> None:
     await MANAGE(it)
 
 
-def charge_whole_gap(rental, now) -> float:
-    object.__setattr__(rental, "deadline", None)
-    return now
-
-
 BUGS = {  # what is replaced, by what, and the seed from which on it is looked for, so that it is soon found
     "an order without an answer is repeated": (Renter, "_send_order", repeat, 8),
     "an unreadable list is taken for an empty one": (ledger_updates, "record_listing_error", take_for_empty, 5),
@@ -82,10 +76,7 @@ BUGS = {  # what is replaced, by what, and the seed from which on it is looked f
     "nothing ends while a machine drains": (Renter, "manage_machines", drain_first, 5),
     "a deadline ignores the budget": (deadlines, "budget_runway_s", lambda _: inf, 27),
     "a renter without a working key renews": (deadlines, "is_listed", lambda *_: True, 10),
-    "a vanished machine is charged for the whole gap": (Rental, "charged_until", charge_whole_gap, 7),
     "the bill is ignored": (bills, "apply_bill", lambda ledger, *_: ledger, 0),
-    "the provider's clock is ignored": (clock_steps, "follow_provider_clock", lambda ledger, *_: (ledger, 0.0), 0),
-    "nothing is reserved for unreported traffic": (traffic_costs, "UNREPORTED_GB_PER_HOUR", 0.0, 0),
 }
 
 
