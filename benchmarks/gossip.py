@@ -18,10 +18,10 @@ from benchmarks.gossip_world import GossipSim, SimNode
 from p2p.gossip.events import GossipEffect, MemberChanged
 from p2p.gossip.member_record import MemberStatus
 from p2p.gossip.timing_profile import INTERNET, LAN, GossipProfile
+from ringrift_core.units import DAY_S
 
 IDLE_S = 120.0
 WAIT_S = 120.0  # for a verdict
-DAY_S = 86_400.0
 STARVED_SHARE = 0.1
 STARVED_PERIOD_S = 10.0
 

@@ -45,6 +45,7 @@ from ringrift_core.selfplay.shard_manifest import (
 )
 from ringrift_core.selfplay.shard_merge import merge_folder
 from ringrift_core.storage import make_folder
+from ringrift_core.units import MIB
 
 KEY = ConfigKey.parse("hex8_2p")
 SETTINGS = {"games": f"[{KEY}]", "node.disable_local_tasks": "true"}
@@ -52,7 +53,6 @@ MONTH = timedelta(days=30)
 MERGED_AGE = timedelta(minutes=30)
 COUNTED_S = 1200.0
 SETTLED_S = 20.0  # after everything has been counted
-MIB = 1 << 20
 
 
 class ShardMaker:

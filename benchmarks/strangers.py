@@ -3,8 +3,8 @@
     python -m benchmarks.strangers table expert-v4 [GAME ...]
     python -m benchmarks.strangers judge square8_3p expert-v3 expert-v2 [--sims 256]
 
-`table` appends the lines that ringrift_core/players/strangers.csv lacks, so it resumes. In `judge`, the new net may be
-a path, and the old one is a bundled net.
+`table` appends the lines that ringrift_core/evaluation/ratings/strangers.csv lacks, so it resumes.
+In `judge`, the new net may be a path, and the old one is a bundled net.
 """
 
 import argparse
@@ -20,13 +20,13 @@ from ringrift_core.evaluation.matches.series import NO_HOOKS
 from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.evaluation.ratings.estimates import NetStrength
 from ringrift_core.evaluation.ratings.gains import judge_gain
+from ringrift_core.evaluation.ratings.strangers import HANDICAP, TABLE_FILE, find_bundled_strength, list_strangers
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.jobs.rating import BOOK, GrowingMatch, run_rating
 from ringrift_core.jobs.spec import BaselineSpec, RatingSpec
 from ringrift_core.players.factory import load_agent
 from ringrift_core.players.ladder import LADDER_SEARCH, list_rated_experts
 from ringrift_core.players.names import NET_SIMS, expert_net_path, net_file_path
-from ringrift_core.players.strangers import HANDICAP, TABLE_FILE, find_bundled_strength, list_strangers
 
 TABLE_SEED = 9400
 TABLE_FACTOR = 2  # a bundled net is in every comparison, so it plays this many times a champion's games

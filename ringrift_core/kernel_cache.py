@@ -38,7 +38,6 @@ from ringrift_core.errors import InvariantError, StorageError
 from ringrift_core.game import batch  # noqa: F401 - this import and the next ones register all entries
 from ringrift_core.game.rules import jit, jit_cache
 from ringrift_core.game.rules.jit_cache import COMPLETE
-from ringrift_core.jobs.runtime.lifecycle import exit_with_parent
 from ringrift_core.nn.kernels import (  # noqa: F401
     encoding,
     forward,
@@ -59,6 +58,7 @@ from ringrift_core.search.kernels import (  # noqa: F401
 )
 from ringrift_core.selfplay.kernels import replay  # noqa: F401
 from ringrift_core.selfplay.slots.kernels import gumbel_games, host_batches, puct_games  # noqa: F401
+from ringrift_core.system.parent_process import exit_with_parent
 from ringrift_core.training.kernels import batches  # noqa: F401
 
 FIRST_GAMES = (

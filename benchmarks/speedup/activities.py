@@ -12,7 +12,7 @@ from managers.machine.node_folder import NodeFolder
 
 ACTIVITIES = ("daemon", "selfplay", "training", "gauntlet", "rating", "canary", "audit", "other")
 ACTIVITY_BY_JOB_KIND = {"part": "gauntlet", "evidence": "audit", "trial": "other"}  # other kinds keep their names
-ACTIVITY_BY_MODULE = {"p2p": "daemon", "p2p.consensus": "daemon", "ringrift_core.selfplay.reader": "audit"}
+ACTIVITY_BY_MODULE = {"p2p": "daemon", "p2p.consensus": "daemon", "ringrift_core.audit.reader": "audit"}
 
 
 class ActivityClassifier:

@@ -7,15 +7,9 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from managers.cluster.hardware_reports import GpuReport, NodeResources
-from managers.cluster.usage_records import (
-    MINUTE_S,
-    POINTS_MAX,
-    RESOURCES,
-    MachineUsage,
-    UsageSample,
-    UsageSeries,
-)
+from managers.cluster.usage_records import POINTS_MAX, RESOURCES, MachineUsage, UsageSample, UsageSeries
 from managers.machine.node_store import ResourceSample
+from ringrift_core.units import MINUTE_S
 
 WIDTH = len(RESOURCES)  # bytes of a packed sample
 MINUTES_KEPT = 24 * 60

@@ -6,9 +6,9 @@ from typing import Annotated
 from pydantic import Field
 
 from managers.state.records.base import StateRecord, Time
+from ringrift_core.units import MINUTE_S
 
 RESOURCES = ("cpu", "memory", "disk", "gpu")
-MINUTE_S = 60
 POINTS_MAX = 360  # a chart has at most this many points
 Percent = Annotated[int, Field(ge=0, le=100)] | None
 

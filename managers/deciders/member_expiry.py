@@ -11,8 +11,7 @@ from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import RemoveMember
 from ringrift_core.config.schema import Settings
-
-HOUR_S = 3600.0
+from ringrift_core.units import HOUR_S
 
 
 class MemberExpiryPolicy:

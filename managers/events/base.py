@@ -12,8 +12,8 @@ from pydantic import AfterValidator, BaseModel, ConfigDict, Field, PlainSerializ
 
 from managers.state.records.base import Time
 from ringrift_core.errors import InvalidArgumentError, RulesError
-from ringrift_core.evaluation.result_files import GameName, Label
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.records.result_files import GameName, Label
 
 ENTRIES_MAX = 100  # a mapping in an event has at most this many entries
 CUSTOM = "custom."  # prefix of the event types that users define

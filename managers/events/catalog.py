@@ -31,7 +31,7 @@ from managers.events.base import (
 from managers.runtime.condition import Condition
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.ratings.estimates import EloBound
-from ringrift_core.evaluation.result_files import Digest, GameName, Label
+from ringrift_core.records.result_files import Digest, GameName, Label
 
 
 class WorkEvent(Event):

@@ -12,6 +12,7 @@ from managers.events.records import Importance, short_digest
 from managers.runtime.condition import Severity
 from managers.runtime.health import describe_service_state
 from ringrift_core.evaluation.gate.roles import ABLATIONS, OpponentRole
+from ringrift_core.units import GB
 
 OUTCOMES = frozenset(
     {
@@ -63,7 +64,6 @@ NODE_EVENT_TYPES = frozenset(
         DataEventType.NODE_RESTARTED,
     }
 )
-GB = 1e9
 EXTRA_PERIOD = re.compile(r"(?<=[^.\s/][.!?…])\.(?=\s|$)")  # follows a quoted reason that already ends a sentence
 
 

@@ -31,11 +31,11 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net_cost import inference_multiplications
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.storage import copy_atomic
+from ringrift_core.units import DAY_S
 
 CHECK_S = 1.0  # interval between checks whether the training may continue
 POLL_S = 60.0
 TRAINING_MAX_S = 86_400.0
-DAY_S = 86_400.0
 RETRY_S = 3600.0  # delay before retrying a failed training
 JOB_PREFIX = f"{LOCAL_JOB_PREFIX}distillation"
 

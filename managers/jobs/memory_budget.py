@@ -6,8 +6,8 @@ from math import ceil
 from managers.machine.resource_monitor import SLURM_CORE_BYTES
 from ringrift_core.config.schema import Settings
 from ringrift_core.system.resources import usable_cores, usable_memory
+from ringrift_core.units import GIB
 
-GIB = 1 << 30
 BYTES_MIN = {"training": 8 * GIB}  # a job of this kind may use this much on any machine
 DEFAULT_BYTES_MIN = 4 * GIB  # the same for all other kinds
 PLANNED_SHARE = 0.75  # share of its memory that a job plans to fill with games, which grow while they are played

@@ -23,7 +23,8 @@ from managers.runtime.child_processes import run_child
 from ringrift_core.backoff import backoff_s
 from ringrift_core.config.environment import copy_environment
 from ringrift_core.errors import RingriftError
-from ringrift_core.jobs.runtime.lifecycle import OUT_OF_MEMORY_EVENT, exit_with_parent
+from ringrift_core.jobs.runtime.lifecycle import OUT_OF_MEMORY_EVENT
+from ringrift_core.system.parent_process import exit_with_parent
 
 NOT_INSTALLED = "Slurm is not installed here ({program} is not on the PATH); install it, or set execution_backend=local"
 CALL_S = 30.0  # a controller that is down keeps a call waiting for ten seconds

@@ -16,7 +16,7 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvariantError, TrainingError
 from ringrift_core.jobs import spec
 from ringrift_core.jobs.ddp.trusted_interface import find_interface
-from ringrift_core.play.recorded_game import KINDS
+from ringrift_core.records.recorded_game import KINDS
 from ringrift_core.training.run_files.run_folder import CANDIDATE_FILE
 
 SPOT_SHARD_S = 1.0  # interval between a job's shards on an own machine that may disappear at any time

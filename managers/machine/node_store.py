@@ -19,6 +19,7 @@ from managers.runtime.circuit_breaker import StoredCircuit
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, StorageError
 from ringrift_core.sqlite_database import connect, translate_sqlite_errors
 from ringrift_core.storage import make_folder
+from ringrift_core.units import HOUR_S, MINUTE_S
 
 APPLICATION_ID = 0x52524E31  # "RRN1"
 MIGRATIONS = (  # the statements that lead from each version to the next; a released migration must never change
@@ -39,8 +40,6 @@ RECORDS_TABLE = """CREATE TABLE IF NOT EXISTS records (id INTEGER PRIMARY KEY, k
 NAME = "state of a node"
 DAMAGED = "stop the node and move the file aside: the node will create a new one"
 EPOCH = "cluster_epoch"  # a name in node_meta; its value never decreases
-MINUTE_S = 60
-HOUR_S = 3600
 SAMPLES_S = 48 * HOUR_S  # how long samples are kept
 REFUSALS_S = 7 * 24 * HOUR_S
 # Rows that are dated further in the future than this come from a clock that has since been set back.

@@ -16,8 +16,8 @@ from managers.runtime.unschedulable_reasons import DISK_PRESSURE, MEMORY_PRESSUR
 from ringrift_core.config.schema import Settings
 from ringrift_core.system.cpu_throttling import ThrottlingMeter
 from ringrift_core.system.resources import CpuUtilizationMeter, usable_memory
+from ringrift_core.units import GB
 
-GB = 1e9
 SLURM_CORE_BYTES = 4 * GB  # the memory per core that a Slurm node reports; Slurm enforces its own limits
 MEMORY_FREE_SHARE_MIN = 0.03  # this share of the usable memory must be free to start another job
 NO_GPUS = GpuSnapshot()

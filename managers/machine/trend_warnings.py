@@ -3,8 +3,9 @@
 from collections.abc import Iterable, Iterator, Sequence
 from statistics import median
 
-from managers.machine.node_store import HOUR_S, RefusedRequestCount, ResourceSample
+from managers.machine.node_store import RefusedRequestCount, ResourceSample
 from managers.runtime.condition import Condition, ConditionType, Severity
+from ringrift_core.units import GB, HOUR_S
 
 LOOK_BACK_S = 6 * 3600.0  # the disk forecast uses the samples of this period
 SPAN_MIN_S = 3600.0  # the samples must span this long, because games and nets come and go by the hour
@@ -13,7 +14,6 @@ RECENT_SHARE_MIN = 0.1  # a recent loss below this share of the trend counts as 
 SOON_S = 24 * 3600.0  # a disk that fills up later is not reported
 # A disk that fills up after more hours than this is only informational: a rented machine is often gone by then.
 URGENT_H = 3.0
-GB = 1e9
 # Refusals of signed calls that a retry cannot fix, with what to do (docs/design/security.md)
 CALLS = {
     "unknown_sender": "it does not recognize them: check whether its state is up to date (ringrift voters)",

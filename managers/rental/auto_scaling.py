@@ -10,7 +10,7 @@ from collections.abc import Iterable
 
 from managers.rental.cluster_view import ClusterView
 from managers.rental.gain_tracking import count_allowed_machines, hourly_dollars_max
-from managers.rental.ledger import HOUR_S, Ledger, Rental, RentalPhase
+from managers.rental.ledger import Ledger, Rental, RentalPhase
 from managers.rental.ledger_updates import FORGIVEN_S, host_key
 from managers.rental.limits import budget_runway_s, exceeds_limit, order_runway_s
 from managers.rental.offer_ranking import MatchedOffer, rank_offers
@@ -20,6 +20,7 @@ from managers.rental.traffic_costs import TrafficCostMeter
 from managers.rental.useful_machines import PROBES
 from ringrift_core.backoff import backoff_s
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
+from ringrift_core.units import HOUR_S
 
 LISTED_S = 180.0  # renting needs a machine list at most this old, plus the time for two listings
 BILLED_S = 600.0  # and, while the bill cannot be read, one that is at most this old

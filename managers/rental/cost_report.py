@@ -7,7 +7,6 @@ from pydantic import Field, model_validator
 
 from managers.rental.auto_scaling import explain_missing_bill
 from managers.rental.ledger import (
-    HOUR_S,
     BudgetAllowance,
     Dollars,
     FailureReport,
@@ -25,6 +24,7 @@ from managers.rental.typed_replace import replace
 from managers.state.records.base import Count, Elo, Name, StateRecord, Text, Time
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan
 from ringrift_core.errors import PreconditionError
+from ringrift_core.units import HOUR_S
 
 DAY_H = 24
 TRIAL_WHILE_RENTING = "a trial cannot begin while machines are rented; run `ringrift rent --end-all` first"

@@ -8,13 +8,14 @@ from typing import Annotated
 
 from pydantic import Field
 
-from managers.rental.ledger import HOUR_S, Ledger, Rental, RentalPhase
+from managers.rental.ledger import Ledger, Rental, RentalPhase
 from managers.rental.ledger_updates import with_phase
-from managers.rental.limits import ALIVE, MINUTE_S, budget_runway_s, first_lifetime_s, order_runway_s
+from managers.rental.limits import ALIVE, budget_runway_s, first_lifetime_s, order_runway_s
 from managers.rental.provider import MachineStatus
 from managers.rental.typed_replace import replace
 from managers.state.records.base import StateRecord
 from ringrift_core.config.rental_section import RentalSettings
+from ringrift_core.units import HOUR_S, MINUTE_S
 
 SHUTDOWN_MARGIN_S = 120.0  # Runpod stops a machine up to 90 s after its stop time
 EXPIRED = "its deadline passed without a renewal"

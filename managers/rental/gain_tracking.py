@@ -7,8 +7,9 @@ from collections.abc import Mapping
 from math import inf
 
 from managers.rental.cluster_view import ClusterView, GameProgress
-from managers.rental.ledger import HOUR_S, GainTracking, Ledger, RentalEndCause
+from managers.rental.ledger import GainTracking, Ledger, RentalEndCause
 from managers.rental.typed_replace import replace
+from ringrift_core.units import HOUR_S
 
 FIRST_MACHINES = 2  # one trains while the other plays, and each can test the other's nets
 FIRST_GAIN_H = 10

@@ -19,10 +19,10 @@ from managers.rental.typed_replace import replace
 from managers.state.migrations.rental_ledger import migrate_ledger
 from managers.state.records.base import Count, Elo, Game, Name, StateRecord, Text, Time
 from ringrift_core.config.rental_section import RentalPlan
+from ringrift_core.units import HOUR_S
 
 FORMAT = "ringrift.rental/5"  # docs/formats/rental.md
 MACHINE_PREFIX = "rr-"  # of the names of the machines that any cluster rents
-HOUR_S = 3600.0
 LISTING_S = 0.3  # time that each machine adds to a listing: Vast.ai allows a page of 25 every 5.5 s
 FRESH_S = 300.0  # an older listed price is not relied on, because the machine may have begun to run since
 

@@ -14,7 +14,6 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 from managers.rental.ledger import (
-    HOUR_S,
     MACHINE_PREFIX,
     AccountStatus,
     BadHost,
@@ -30,6 +29,7 @@ from managers.rental.traffic_costs import FREE, TrafficCostMeter
 from managers.rental.typed_replace import replace
 from managers.state.printable_line import one_line
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan
+from ringrift_core.units import HOUR_S
 
 FORGIVEN_S = 86_400.0  # a host's failures are forgotten after this time
 UNKNOWN_S_MAX = 30 * 86_400.0  # an adopted machine is charged for at most this much of its past

@@ -8,16 +8,16 @@ from itertools import accumulate, count
 
 from managers.rental.cluster_view import ClusterView
 from managers.rental.gain_tracking import count_allowed_machines, hourly_dollars_max
-from managers.rental.ledger import HOUR_S, STAYING, Ledger, Rental, RentalPhase
+from managers.rental.ledger import STAYING, Ledger, Rental, RentalPhase
 from managers.rental.ledger_updates import record_failed_start, with_phase
 from managers.rental.typed_replace import replace
 from ringrift_core.config.rental_section import RentalSettings
+from ringrift_core.units import HOUR_S, MINUTE_S
 
 ENDING_PROOFS = 10  # the budget reserves this multiple of `proof_seconds` for destroying, since providers fail
 RELEASE_S = 1.0  # each further machine delays the average end by this much, due to the providers' rate limits
 SURPLUS_S = 1800.0  # a bottleneck must last this long, so that its measurement reflects the previous release
 USEFUL_STARTS = 2  # a machine is rented only if the budget lasts for this multiple of the longest start
-MINUTE_S = 60.0
 ALIVE = frozenset({RentalPhase.STARTING, RentalPhase.JOINED, RentalPhase.DRAINING})
 
 

@@ -15,9 +15,9 @@ from managers.rental.offer_ranking import record_work
 from managers.rental.provider import MachineStatus
 from managers.rental.typed_replace import replace
 from ringrift_core.config.rental_section import RentalSettings
+from ringrift_core.units import MINUTE_S
 
 SILENT_LAGS = 2  # a node whose machine may still run is given up after this multiple of `lag_seconds` of silence
-MINUTE_S = 60.0
 TRAFFIC_GB_PER_HOUR_MAX = 500  # three times the traffic of a trainer with seven helpers and the largest net
 FAULT_FAILURES = 2  # failed starts that a faulty machine counts as, so that its host is avoided for a day
 # A machine that reports one of these during startup will not start.

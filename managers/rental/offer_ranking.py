@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from functools import cache
 
 from managers.rental.cluster_view import ClusterView
-from managers.rental.ledger import HOUR_S, Ledger, Rental
+from managers.rental.ledger import Ledger, Rental
 from managers.rental.ledger_updates import machine_type
 from managers.rental.provider import CORES_PER_GPU, MachineOffer
 from managers.rental.typed_replace import replace
@@ -23,6 +23,7 @@ from ringrift_core.game.board_types import SHAPES
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.geometry import list_cells
 from ringrift_core.nn.net_cost import inference_multiplications
+from ringrift_core.units import HOUR_S
 
 MEASURED_H = 0.5  # a kind of machine counts as measured after this many machine-hours
 TRIED = 2  # this many machines of an unmeasured kind rank like the best measured kind

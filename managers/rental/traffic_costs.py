@@ -12,9 +12,8 @@ from pydantic import Field
 from managers.deciders.learning.traffic_budgets import HELPER_BYTES_S, PLAYER_BYTES_S, RUN_COPY_BYTES_S
 from managers.rental.typed_replace import replace
 from managers.state.records.base import Count, StateRecord, Time
+from ringrift_core.units import GB, HOUR_S
 
-GB = 1e9
-HOUR_S = 3600.0
 READING_S = 180.0  # time between two readings of a machine's counters
 INSTALL_GB = 4.0  # downloaded once: the image, and PyTorch with its CUDA libraries
 SHARD_BYTES_S = 30_000  # assumed traffic of one GPU's games, for their second copy and for trainers

@@ -3,11 +3,10 @@
 from collections.abc import Sequence
 from datetime import UTC, datetime
 
+from ringrift_core.units import DAY_S, HOUR_S, MINUTE_S
+
 NUMBERS = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten", "eleven", "twelve")
 NAMES_MAX = 3  # a sentence lists this many names, and counts the others
-MINUTE_S = 60.0
-HOUR_S = 3600.0
-DAY_S = 86_400.0
 
 
 def spell_number(count: int) -> str:

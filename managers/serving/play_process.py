@@ -21,10 +21,10 @@ from managers.runtime.service import Beat, Service
 from managers.serving.socket_process import open_socket_process
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import StorageError
+from ringrift_core.units import MIB
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.play")  # followed by its settings
 LOG_FILE = "play.log"
-MB = 1 << 20
 IDLE_S = 300.0  # idle time after which the process is stopped
 PLAYING_S = 3600.0  # replaces IDLE_S after a request about a game in progress, since people take long pauses
 CHECK_S = 10.0  # interval between checks whether the process is idle or hanging
@@ -45,7 +45,7 @@ def create_play_client(settings: Settings, folder: NodeFolder) -> "PlayProcessCl
         "results": str(folder.results("")),
         "shards": str(folder.shards("")),
         "fetched": str(folder.fetched),
-        "bytes_max": max(MB, recorded_bytes_max(settings)),  # people can always save games
+        "bytes_max": max(MIB, recorded_bytes_max(settings)),  # people can always save games
     }
     return PlayProcessClient(options, folder.logs)
 

@@ -8,8 +8,8 @@ from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.cluster_state import ClusterState
 from managers.state.records.members import NodeTrustOrigin
 from managers.state.records.tokens import GuestInvitation, ViewToken
+from ringrift_core.units import DAY_S
 
-DAY_S = 86_400
 NOTICE_S = 14 * DAY_S
 # A view token that lasts longer is probably used by a program, which will break when the token expires.
 LONG_LIVED_S = 31 * DAY_S

@@ -25,6 +25,7 @@ from p2p.backup.header import HEADER
 from p2p.backup.mount_check import describe_unmounted_drive
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, stat_if_exists
+from ringrift_core.units import HOUR_S
 
 COMMAND = (sys.executable, "-P", "-m", "p2p.backup")
 POLL_S = 30.0  # interval between checks for the drive
@@ -33,7 +34,6 @@ BEAT_S = 10.0  # interval of the service's heartbeat while files are copied, or 
 # sleep.
 SILENT_BEATS_MAX = 180
 COPY_MAX_S = 7 * 86_400.0  # long enough for the first backup of a large node to a slow drive
-HOUR_S = 3600.0
 RETRY_S = 600.0  # delay after a failed backup, unless the backup interval is shorter
 POSTPONED_MAX = 10  # a temporary cause counts as a failure once it has postponed this many attempts in a row
 # The drive may be absent without a warning for this many backup intervals, each counted as at most an hour.

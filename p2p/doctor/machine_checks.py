@@ -5,6 +5,7 @@ import sys
 from managers.runtime.condition import Condition
 from p2p.doctor import facts as probed
 from p2p.doctor.check_result import fail, ok, warn
+from ringrift_core.units import GB
 
 CLOCK_WARN_S = 5.0
 CLOCK_FAIL_S = 60.0  # nodes reject each other's calls if their clocks differ by more than this
@@ -21,7 +22,6 @@ TORCH_MIN = (2, 14)  # as in pyproject.toml
 INSTALL_TORCH = f"pip install 'torch>={TORCH_MIN[0]}.{TORCH_MIN[1]}'"
 REINSTALL = "install RingRift in a new environment with the PyTorch build for this machine (docs/guide/install.md)"
 DRIVER_MIN = {12: 525, 13: 580}  # by major version of CUDA
-GB = 1e9
 RETRY = "the machine or its disk may be busy: run the doctor again later"
 
 

@@ -30,8 +30,8 @@ from p2p.doctor.facts import (
 from ringrift_core.storage import ADVICE, TEMP_PREFIX, fsync_file
 from ringrift_core.system.cgroups import FS_ROOT
 from ringrift_core.system.resources import usable_memory
+from ringrift_core.units import GB
 
-GB = 1e9
 CHILD_S = 120.0  # time limit for loading the libraries or reading every net
 DRIVER_S = 15.0  # the first response of a driver takes seconds
 SYNC_BYTES = 4096

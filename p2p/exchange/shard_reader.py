@@ -14,11 +14,11 @@ from pydantic import ValidationError
 from managers.jobs.local.environment import DEVICE_ORDER_VAR, DEVICES_VAR
 from managers.runtime.child_processes import kill_child, start_child_async
 from managers.runtime.service import Beat, Service
+from ringrift_core.audit.reader_messages import ShardCheckRequest, ShardCheckResponse
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.reader_messages import ShardCheckRequest, ShardCheckResponse
 from ringrift_core.storage import UnreadableError
 
-COMMAND = (sys.executable, "-P", "-m", "ringrift_core.selfplay.reader")
+COMMAND = (sys.executable, "-P", "-m", "ringrift_core.audit.reader")
 RESPONSE_S = 500.0  # timeout of a query; allows for a busy machine, and for compiling the rules the first time
 IDLE_S = 60.0  # outlasts the gaps between the shards of guests, but not the minutes between merged shards
 

@@ -22,6 +22,7 @@ from managers.state.records.tokens import GUEST_NAME, GuestInvitation
 from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
 from p2p.transport.client.signed_calls import CallError, UnverifiedAddressError
 from p2p.transport.server.error_responses import RequestError
+from ringrift_core.units import MB
 
 if TYPE_CHECKING:  # CLI commands import this file's records, and must start quickly
     from managers.local_node import LocalNode
@@ -35,7 +36,6 @@ PROOF_RETRIES = 10
 PROOF_RETRY_S = 0.5
 RESPONSE_BYTES_MAX = 1 << 14
 JOBS_MAX = 5  # most jobs that a response names
-MB = 1e6
 
 
 class PauseDurationRequest(StateRecord):

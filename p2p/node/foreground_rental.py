@@ -11,7 +11,7 @@ import asyncio
 from contextlib import suppress
 
 from managers.rental.cost_report import BudgetChangeRequest, CostReport, explain_rental_end
-from managers.rental.limits import MINUTE_S, shutdown_reserve_s
+from managers.rental.limits import shutdown_reserve_s
 from managers.rental.plan_edits import close_rental, end_own_machines
 from managers.runtime.every import wait_for_tick
 from managers.state.printable_line import one_line
@@ -22,6 +22,7 @@ from p2p.rental.proof.trial_report import ProofProgress, is_trial_over
 from p2p.rental.service import RentalService
 from ringrift_core.config.rental_section import RentalSettings
 from ringrift_core.errors import RingriftError
+from ringrift_core.units import MINUTE_S
 
 REPORT_S = 5.0  # time between two checks for new phases of machines, and for the end of renting
 REASON_CHARS_MAX = 200  # displays shorten long lines, and the amounts after the reason must still fit

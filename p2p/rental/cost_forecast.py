@@ -14,11 +14,11 @@ from managers.deciders.learning.traffic_budgets import LEADER_BYTES_S, PLAYER_BY
 from managers.rental.auto_scaling import AutoScaler
 from managers.rental.cost_report import CostReport, JoinRoute
 from managers.rental.gain_tracking import FIRST_MACHINES, MACHINES_PER_GAME, begin_tracking, describe_spending_rule
-from managers.rental.ledger import HOUR_S, AccountStatus, Ledger, RentalPhase
-from managers.rental.limits import MINUTE_S, shutdown_reserve_s
+from managers.rental.ledger import AccountStatus, Ledger, RentalPhase
+from managers.rental.limits import shutdown_reserve_s
 from managers.rental.offer_ranking import FULL_GPU_CORES, MatchedOffer
 from managers.rental.provider import CORES_PER_GPU, MachineOffer, Provider, ProviderError
-from managers.rental.traffic_costs import FREE, GB, TrafficPrice
+from managers.rental.traffic_costs import FREE, TrafficPrice
 from managers.report.learning.durations import scale_cost_to_board_size
 from managers.runtime.clock import SteadyClock
 from managers.state.records.base import StateRecord
@@ -28,6 +28,7 @@ from p2p.rental.offers import explain_no_offers, fetch_offers
 from p2p.rental.providers import runpod, vast
 from p2p.rental.providers.provider_factory import open_provider_client
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
+from ringrift_core.units import GB, HOUR_S, MINUTE_S
 
 OFFERS_S = 20.0  # timeout for reading the offers of one entry of the plan
 # A response takes a second; at Runpod each machine needs two more calls under the same limit

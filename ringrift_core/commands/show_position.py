@@ -7,7 +7,7 @@ from ringrift_core.evaluation.matches.match_file import read_match
 from ringrift_core.game import Game
 from ringrift_core.game.record_reader import GameRecord, read_records
 from ringrift_core.play.annotated_replay import GameReplay
-from ringrift_core.play.recorded_game import GAME_FORMAT, read_game
+from ringrift_core.records.recorded_game import GAME_FORMAT, read_game
 
 MATCH_FORMAT = "ringrift.match/1"
 MATCH_FORMAT_PREFIX = MATCH_FORMAT.removesuffix("1")  # `read_match` knows which versions it can read

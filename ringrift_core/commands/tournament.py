@@ -11,9 +11,9 @@ from ringrift_core.commands.play import parse_agent_names
 from ringrift_core.evaluation.matches.tournament import TournamentSpec, play_tournament
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH
 from ringrift_core.evaluation.ratings import leaderboard
-from ringrift_core.evaluation.result_files import replace_unprintable
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import Agent, load_agent
+from ringrift_core.records.result_files import replace_unprintable
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.search.settings import NEWEST_SEARCH
 

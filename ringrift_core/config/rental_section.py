@@ -4,7 +4,8 @@ from typing import Annotated, Any, Literal
 
 from pydantic import BeforeValidator, Field
 
-from ringrift_core.config.section_base import DAY_S, SettingsSection
+from ringrift_core.config.section_base import SettingsSection
+from ringrift_core.units import DAY_S
 
 PROOF_MACHINES = 2  # maximum number of rented machines until the first ones have shown that renting works
 DEFAULT_IMAGE = "docker.io/library/python:3.14-slim-trixie"  # without its Debian release, the tag moves to the next one

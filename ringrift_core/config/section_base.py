@@ -4,8 +4,6 @@ from pydantic import BaseModel, ConfigDict
 
 from ringrift_core.config.address_parsing import split_list
 
-DAY_S = 86_400
-
 
 class SettingsSection(BaseModel):
     """Base of all sections: immutable; unknown names are errors, and so is a string in place of a number."""

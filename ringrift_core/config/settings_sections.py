@@ -15,7 +15,8 @@ from pydantic import AfterValidator, BeforeValidator, Field, SecretStr, model_va
 from ringrift_core.config.address_parsing import parse_private_network
 from ringrift_core.config.field_types import Folder, NetSize
 from ringrift_core.config.hyperparameters import Hyperparameters
-from ringrift_core.config.section_base import DAY_S, SettingsSection
+from ringrift_core.config.section_base import SettingsSection
+from ringrift_core.units import DAY_S
 
 MACHINES_MAX = 8  # machines per training run; all weights pass through the link of one of them
 GPU_SLOTS_MAX = 64  # maximum number of jobs that share a GPU

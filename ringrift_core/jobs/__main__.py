@@ -18,11 +18,12 @@ from ringrift_core.errors import RingriftError
 from ringrift_core.fallback_reports import reporting_fallbacks
 from ringrift_core.jobs import spec as specs
 from ringrift_core.jobs.runtime.gpu_priority import GpuYieldThrottle
-from ringrift_core.jobs.runtime.lifecycle import ERROR_EXIT_CODE, OUT_OF_MEMORY_EVENT, JobControl, exit_with_parent
+from ringrift_core.jobs.runtime.lifecycle import ERROR_EXIT_CODE, OUT_OF_MEMORY_EVENT, JobControl
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.torchrun import choose_process_count, is_torchrun_worker, run_local_ranks
 from ringrift_core.kernel_cache import KernelSet, can_cache, compile_progress, ensure_compiled, is_compiled
 from ringrift_core.system.cpu_priority import lower_priority
+from ringrift_core.system.parent_process import exit_with_parent
 
 NET_FREE_MODELS = frozenset({"heuristic", "random"})  # models that are not nets
 NO_MEMORY = "out of memory: choose fewer slots or a smaller batch"

@@ -22,6 +22,7 @@ from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, OpeningBook
 from ringrift_core.evaluation.ratings.champion_rating import RatingPlan, rate_champion
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloEstimate, StrangerResult
 from ringrift_core.evaluation.ratings.performance import NEAREST
+from ringrift_core.evaluation.ratings.strangers import HANDICAP, list_strangers
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.gauntlet import CHUNKS_FILE
@@ -31,7 +32,6 @@ from ringrift_core.jobs.spec import RatingSpec
 from ringrift_core.players.factory import Agent, load_agent
 from ringrift_core.players.ladder import LADDER_SEARCH, find_expert_line, ladder_rungs
 from ringrift_core.players.names import NET_SIMS, NEWEST_EXPERT
-from ringrift_core.players.strangers import HANDICAP, list_strangers
 from ringrift_core.storage import make_writable_folder
 
 PURPOSE = "rating"  # stored with the matches

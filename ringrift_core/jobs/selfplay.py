@@ -30,9 +30,9 @@ from ringrift_core.jobs.runtime.net_reloader import NetReloader
 from ringrift_core.jobs.runtime.recording import open_game_recorder
 from ringrift_core.jobs.runtime.shard_writer import ShardWriter
 from ringrift_core.jobs.spec import SelfplaySpec
-from ringrift_core.play.schemas import SeatInfo
 from ringrift_core.players.factory import NamedEvaluator, load_evaluator
 from ringrift_core.players.names import NET_FREE_DIGESTS
+from ringrift_core.records.seat_info import SeatInfo
 from ringrift_core.search.gumbel import GumbelSettings
 from ringrift_core.search.settings import selfplay_search_settings
 from ringrift_core.selfplay.concurrency import ConcurrentGameLimit, positions_per_game

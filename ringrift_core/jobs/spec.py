@@ -26,9 +26,9 @@ from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.gate.sprt import SprtOutcome
 from ringrift_core.evaluation.gate.thresholds import DEFAULT_THRESHOLDS, GateThresholds
 from ringrift_core.evaluation.ratings.estimates import EloEstimate, NetStrength
-from ringrift_core.evaluation.result_files import SearchVersion
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import NET_SIMS, NEWEST_EXPERT
+from ringrift_core.records.result_files import SearchVersion
 from ringrift_core.storage import read_bounded
 from ringrift_core.text_normalization import normalize_keyword
 

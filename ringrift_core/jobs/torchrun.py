@@ -25,8 +25,9 @@ import psutil
 from ringrift_core.config.environment import copy_environment
 from ringrift_core.errors import TrainingError
 from ringrift_core.jobs.ddp.trusted_interface import LOOPBACK, NetworkInterface, require_interface, serve_tcp_store
-from ringrift_core.jobs.runtime.lifecycle import EmitReport, JobControl, exit_with_parent
+from ringrift_core.jobs.runtime.lifecycle import EmitReport, JobControl
 from ringrift_core.jobs.spec import AnySpec, TrainingSpec
+from ringrift_core.system.parent_process import exit_with_parent
 
 PYTHON_M = (sys.executable, "-P", "-m")  # -P: do not import from the current folder
 JOB_MODULE = "ringrift_core.jobs"

@@ -16,7 +16,7 @@ from ringrift_core.audit.match_moves import (
     make_search_checker,
 )
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.matches.match_file import MatchAgent, StoredMatch
+from ringrift_core.evaluation.matches.match_file import StoredMatch
 from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
@@ -28,6 +28,7 @@ from ringrift_core.nn.autotune.inference_settings import choose_device, make_eva
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator
+from ringrift_core.players.match_agent import MatchAgent
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
 from ringrift_core.search.evaluator import NoisyEvaluator
 from ringrift_core.search.settings import NEWEST_SEARCH

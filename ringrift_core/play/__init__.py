@@ -1,5 +1,5 @@
 """Recorded games with their reviews and puzzles, lessons, and games between people and computer players.
 
 `python -m ringrift_core.play` is the child process in which a node does all this: it handles one request per input
-line. Jobs record a sample of their games with recorder.py. Open first: __main__.py, then annotated_replay.py.
+line. Open first: __main__.py, then annotated_replay.py.
 """

@@ -32,6 +32,7 @@ from ringrift_core.play.game_filter import GamesQuery
 from ringrift_core.play.lesson_attempt import replay_lesson_attempt
 from ringrift_core.play.lessons import find_lesson
 from ringrift_core.play.play_sessions import GameStateError, MissingSessionError, PlaySessions, SessionPlayer
+from ringrift_core.records.seat_info import SeatInfo
 
 NICE = 10  # the same priority as jobs
 HTTP_STATUS_BY_ERROR: Mapping[type[RingriftError], int] = {
@@ -115,7 +116,7 @@ class PlayRequestHandler:
 
     def do_begin(self, game: str, agents: list[dict[str, Any]], plies: list[str], hints_by: str) -> BaseModel:
         """Start a play session."""
-        participants = [SessionPlayer(agent["who"], api.SeatInfo.model_validate(agent["row"])) for agent in agents]
+        participants = [SessionPlayer(agent["who"], SeatInfo.model_validate(agent["row"])) for agent in agents]
         return self.sessions.start_game(game, participants, plies, hints_by)
 
     def do_sessions(self) -> BaseModel:

@@ -15,7 +15,7 @@ from ringrift_core.game.ply_descriptions import PASSES, describe_gains, describe
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.state_vector import StateVector, rings_at, seat_values
 from ringrift_core.play import schemas as api
-from ringrift_core.play.recorded_game import SearchSummary
+from ringrift_core.records.recorded_game import SearchSummary
 
 PHASES: Mapping[str, api.Phase] = {
     "ring_placement": "place",

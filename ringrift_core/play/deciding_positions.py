@@ -15,6 +15,7 @@ from ringrift_core.evaluation.matches.match_file import StoredGame, StoredMatch,
 from ringrift_core.game.ply_descriptions import describe_ply
 from ringrift_core.play import schemas as api
 from ringrift_core.play.annotated_replay import GameReplay, parse_ply_cells
+from ringrift_core.records.seat_info import short_player_name
 
 POSITIONS_MAX = 3
 NEW = 0  # index in the match of the net that the gauntlet tests
@@ -98,7 +99,7 @@ def _describe_divergence(stem: str, match: StoredMatch, split: GameDivergence) -
     games = match.games
     new_ply, old_ply = (_replay_ply_at(match, games[number].decisions, split.at) for number in (split.won, split.lost))
     players = NEW, agent_to_match_player(games[split.lost], old_ply.agent, match.players)
-    names = [api.short_player_name(match.agents[player].name) for player in players]
+    names = [short_player_name(match.agents[player].name) for player in players]
     game_id = f"{stem}.{split.won}"
     description = f"{names[0]} {new_ply.says} and wins. {names[1]} {old_ply.says} and loses."
     return api.DecisivePosition(

@@ -17,7 +17,6 @@ from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
 from ringrift_core.game.state_vector import GameVariant, StateVector
 from ringrift_core.play.annotated_replay import describe_planned_turn, most_visited_plies, win_chance_by_seat
-from ringrift_core.play.recorded_game import SearchSummary
 from ringrift_core.play.schemas import HintResponse
 from ringrift_core.play.winning_line import extend_winning_line
 from ringrift_core.players.baselines import Player
@@ -27,6 +26,7 @@ from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, EXPERT_V1, LEV
 from ringrift_core.players.policy_player import create_level_player
 from ringrift_core.players.search_player import SearchPlayer
 from ringrift_core.players.variety import choose_varied_decision
+from ringrift_core.records.recorded_game import SearchSummary
 from ringrift_core.search.batched_search import BatchedSearch, RootResults, summarize_root
 from ringrift_core.search.factory import create_search
 from ringrift_core.search.search_limit import SearchLimit

@@ -14,15 +14,17 @@ from typing import NamedTuple
 import numpy as np
 
 from ringrift_core.errors import InvalidArgumentError, StorageError
-from ringrift_core.evaluation.matches.match_file import MatchAgent, StoredMatch, read_match
+from ringrift_core.evaluation.matches.match_file import StoredMatch, read_match
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.state_vector import END_REASONS
 from ringrift_core.play import schemas as api
 from ringrift_core.play.annotated_replay import GameReplay, build_board_shape, describe_ending, game_rule_thresholds
 from ringrift_core.play.deciding_positions import list_gauntlet_matches
 from ringrift_core.play.game_filter import GamesQuery, matches_query
-from ringrift_core.play.recorded_game import KINDS, LIVE, SUFFIX, GameFile, SearchSummary, read_game
 from ringrift_core.play.schemas import GameMetadata, GameRow
+from ringrift_core.players.match_agent import MatchAgent
+from ringrift_core.records.recorded_game import KINDS, LIVE, SUFFIX, GameFile, SearchSummary, read_game
+from ringrift_core.records.seat_info import SeatInfo
 from ringrift_core.selfplay.played_game import FULL
 from ringrift_core.selfplay.shard_io import Shard, read_shard
 from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, MANIFEST_BYTES_MAX, MANIFEST_SUFFIX, ShardManifest
@@ -364,21 +366,19 @@ def build_game_list_entry(meta: GameMetadata, replay: GameReplay) -> GameRow:
     return GameRow(**dict(meta), plies=len(replay.plies))
 
 
-def agent_seat_info(agent: MatchAgent) -> api.SeatInfo:
+def agent_seat_info(agent: MatchAgent) -> SeatInfo:
     """Convert an agent of a match to the API's description of a seat."""
-    return api.SeatInfo(
-        name=agent.name, sha256=agent.sha256, version=agent.version, sims=agent.sims, search=agent.search
-    )
+    return SeatInfo(name=agent.name, sha256=agent.sha256, version=agent.version, sims=agent.sims, search=agent.search)
 
 
-def _shard_seat_infos(manifest: ShardManifest, players: list[int]) -> tuple[api.SeatInfo, ...]:
+def _shard_seat_infos(manifest: ShardManifest, players: list[int]) -> tuple[SeatInfo, ...]:
     sims = manifest.header.search.get("sims")
     search = manifest.header.search.get("search_version")
     seats = []
     for index in players:
         player = manifest.header.players[index]
         version_match = NET.fullmatch(player.name)
-        seat = api.SeatInfo(
+        seat = SeatInfo(
             name=player.name,
             sha256=player.sha256,
             search=search if isinstance(search, int) else 1,

@@ -2,7 +2,8 @@
 
 from typing import NamedTuple
 
-from ringrift_core.play.schemas import GameKind, GameRow, ResultFilter, newest_first_key
+from ringrift_core.play.schemas import GameRow, ResultFilter, newest_first_key
+from ringrift_core.records.seat_info import GameKind
 
 
 class GamesQuery(NamedTuple):

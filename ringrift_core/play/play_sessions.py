@@ -18,11 +18,13 @@ from ringrift_core.errors import InvalidArgumentError, RingriftError, StorageErr
 from ringrift_core.game import Board
 from ringrift_core.game.ply_descriptions import describe_ply, turn_prompt
 from ringrift_core.game.state_vector import StateVector
-from ringrift_core.play import annotated_replay, recorded_game
+from ringrift_core.play import annotated_replay
 from ringrift_core.play import schemas as api
 from ringrift_core.play.annotated_replay import GameReplay, seat_scores
 from ringrift_core.play.engine import PlayEngine, PositionSnapshot, compute_hint
 from ringrift_core.play.session_files import SessionFile, SessionFiles
+from ringrift_core.records import recorded_game
+from ringrift_core.records.seat_info import SeatInfo
 
 SESSIONS_MAX = 32  # games in memory
 IDLE_TIMEOUT_S = 1800.0  # a game without requests for this long may be unloaded to make room for another
@@ -56,7 +58,7 @@ class SessionPlayer(NamedTuple):
     """Who plays for an agent."""
 
     who: str  # PERSON, a built-in player, or the path of a net
-    info: api.SeatInfo
+    info: SeatInfo
 
 
 @dataclass(slots=True)

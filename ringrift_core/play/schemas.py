@@ -4,15 +4,14 @@ Cells are numbered as in `ringrift_core.game.board`. The state of a cell is a st
 owner digits from bottom to top, `m1` a marker, `c2` territory. Seats are counted from 1, lists are by seat.
 """
 
-import re
 from collections.abc import Iterable
 from typing import Annotated, Literal
 
-from pydantic import AfterValidator, BaseModel, ConfigDict, Field
+from pydantic import BaseModel, ConfigDict, Field
 
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloBound
+from ringrift_core.records.seat_info import GameKind, SeatInfo
 
-GameKind = Literal["selfplay", "gauntlet", "person"]
 Phase = Literal["place", "move", "capture", "line", "region"]
 PlyKind = Literal["place", "swap", "move", "capture", "slide", "line", "region", "pay", "pass"]
 LessonVerdict = Literal["open", "wrong", "solved"]
@@ -25,22 +24,6 @@ class PlayApiModel(BaseModel):
     """Base of these records; fields that a later version adds are ignored."""
 
     model_config = ConfigDict(frozen=True, extra="ignore", allow_inf_nan=False, populate_by_name=True)
-
-
-def short_player_name(label: str) -> str:
-    """The name in a label of a job or a match, without the digest of a net's file and the number of simulations."""
-    return re.sub("^[0-9a-f]{64} |:[0-9]+$", "", label)
-
-
-class SeatInfo(PlayApiModel):
-    """Who sits somewhere: a person, a net or a built-in player."""
-
-    name: Annotated[str, AfterValidator(short_player_name)]
-    sha256: str | None = None  # None: a person
-    version: int | None = None  # the net's version
-    sims: int | None = None  # simulations per decision
-    seconds: float | None = None  # search time per decision, instead of `sims`; with neither, there is no search
-    search: Annotated[int, Field(exclude_if=lambda version: version == 1)] = 1  # version of the search
 
 
 class GameMetadata(PlayApiModel):

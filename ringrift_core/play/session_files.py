@@ -9,9 +9,9 @@ from typing import Literal
 from pydantic import ValidationError
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.result_files import FrozenRecordBase
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.play.recorded_game import UNPACKED_BYTES_MAX, GameFile
+from ringrift_core.records.recorded_game import UNPACKED_BYTES_MAX, GameFile
+from ringrift_core.records.result_files import FrozenRecordBase
 from ringrift_core.storage import exists, list_folder, make_folder, read_bounded, write_atomic
 
 FOLDER = "playing"  # below the folder of recorded games

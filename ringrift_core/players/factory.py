@@ -18,13 +18,13 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.evaluation.matches.match_file import MatchAgent
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players import baselines, names
 from ringrift_core.players.baselines import Player
 from ringrift_core.players.difficulty_levels import find_level
 from ringrift_core.players.heuristic_scoring import HeuristicEvaluator
 from ringrift_core.players.ladder import LADDER_SEARCH
+from ringrift_core.players.match_agent import MatchAgent
 from ringrift_core.players.names import EXPERT_V1, LEVEL_PREFIX, SIMS_MAX, format_search_options, parse_search_options
 from ringrift_core.players.policy_player import create_level_player
 from ringrift_core.players.search_player import SearchPlayer

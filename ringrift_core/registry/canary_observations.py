@@ -11,8 +11,8 @@ from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.elo_conversion import win_rate_after_drop
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.betting_bounds import FloatArray, mean_lower_bound
+from ringrift_core.units import HOUR_S
 
-HOUR_S = 3600.0
 DROP_TOLERANCE_ELO = 0.1  # precision of an estimated drop
 
 

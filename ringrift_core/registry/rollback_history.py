@@ -12,7 +12,7 @@ from typing import Annotated
 from pydantic import AwareDatetime, BaseModel, ConfigDict, Field, TypeAdapter, ValidationError, field_validator
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.result_files import Digest
+from ringrift_core.records.result_files import Digest
 from ringrift_core.registry.rollback_policy import Trigger
 from ringrift_core.storage import exists, fsync_folder, make_folder, read_bounded, write_atomic
 

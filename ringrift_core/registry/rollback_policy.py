@@ -24,7 +24,6 @@ from ringrift_core.registry.betting_bounds import (
     log_e_value,
 )
 from ringrift_core.registry.canary_observations import (
-    HOUR_S,
     Baseline,
     CanaryBlock,
     CanaryScores,
@@ -34,6 +33,7 @@ from ringrift_core.registry.canary_observations import (
     estimated_drop_elo,
     job_success_scores,
 )
+from ringrift_core.units import HOUR_S
 
 __all__ = [
     "Action", "Baseline", "CanaryBlock", "JobReport", "Observations", "RollbackDecision", "RollbackPolicy",

@@ -13,7 +13,7 @@ import numpy as np
 
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.play.recorder import GameRecorder
+from ringrift_core.records.recorder import GameRecorder
 from ringrift_core.search.evaluator import Evaluator
 from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.shard_arrays import ShardColumns

@@ -20,7 +20,6 @@ from ringrift_core.play.game_archive import GameArchive, GameFolders
 from ringrift_core.play.lesson_attempt import replay_lesson_attempt
 from ringrift_core.play.lessons import find_lesson
 from ringrift_core.play.play_sessions import PERSON, PlaySessions, SessionPlayer
-from ringrift_core.play.recorded_game import SearchSummary
 from ringrift_core.play.schemas import (
     DecisivePosition,
     DecisivePositionsResponse,
@@ -35,8 +34,9 @@ from ringrift_core.play.schemas import (
     PlayersResponse,
     PuzzlesResponse,
     ReviewResponse,
-    SeatInfo,
 )
+from ringrift_core.records.recorded_game import SearchSummary
+from ringrift_core.records.seat_info import SeatInfo
 
 GAMES = ("hex8_2p", "square8_3p", "square8_2p", "hex8_4p", "square19_2p", "hexagonal_2p")
 PLIES_MAX = 160  # of a recorded game; longer ones are cut there

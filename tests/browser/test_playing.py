@@ -5,7 +5,7 @@ import asyncio
 from ringrift_core.game import Game
 from ringrift_core.play.annotated_replay import GameReplay
 from ringrift_core.play.play_sessions import PERSON, SessionPlayer
-from ringrift_core.play.schemas import SeatInfo
+from ringrift_core.records.seat_info import SeatInfo
 from tests.browser.fake_game_routes import recorded
 from tests.browser.game_input import PLY
 from tests.browser.test_dashboard import browse, go

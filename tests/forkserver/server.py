@@ -25,7 +25,7 @@ from tests.forkserver.program import parse_program, run_and_exit
 REQUEST_BYTES_MAX = 1 << 20
 DESCRIPTORS_MAX = 64
 # Frequent programs that start no others, and so need no server
-CHILDLESS = frozenset({"p2p.consensus", "ringrift_core.selfplay.reader"})
+CHILDLESS = frozenset({"p2p.consensus", "ringrift_core.audit.reader"})
 
 
 def serve(connection):

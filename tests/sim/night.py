@@ -23,11 +23,12 @@ import yaml
 
 from managers.rental import useful_machines
 from managers.rental.plan_edits import plan_for_budget
-from managers.rental.traffic_costs import GB, TrafficPrice
+from managers.rental.traffic_costs import TrafficPrice
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.settings_sections import TrainingSettings
 from ringrift_core.game.config_key import CONFIG_KEYS
+from ringrift_core.units import GB
 from tests.clouds.account import RateLimitedAccount
 from tests.clouds.market import HOUR, MODERN, Host, Market, MarketTimings
 from tests.sim.cluster.duties import SimulatedDuties

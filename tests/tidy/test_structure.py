@@ -150,7 +150,7 @@ def test_every_module_is_used():
         "ringrift_core.play.__main__",
         "ringrift_core.registry.__main__",
         "ringrift_core.selfplay.__main__",
-        "ringrift_core.selfplay.reader",
+        "ringrift_core.audit.reader",
         "ringrift_core.serving.__main__",
     }
     imported: set[str] = set()

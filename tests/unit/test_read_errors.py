@@ -23,6 +23,7 @@ from p2p.node.data_folder import has_raft_log, has_single_node_log
 from p2p.transport.client.errors import NodeNotRunningError
 from p2p.transport.client.unix_socket import fetch_blocking
 from p2p.transport.socket_path import RECORD, socket_file_name, write_socket_record
+from ringrift_core.audit.reader_messages import ShardCheckRequest
 from ringrift_core.commands.verify.input_files import find_input_files
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.matches.match_file import read_rating_exclusions
@@ -31,7 +32,6 @@ from ringrift_core.game.record_reader import read_records
 from ringrift_core.jobs.spec import GauntletSpec
 from ringrift_core.jobs.verification import verify_guest_gauntlet
 from ringrift_core.registry.rollback_history import read_history
-from ringrift_core.selfplay.reader_messages import ShardCheckRequest
 from ringrift_core.selfplay.shard_files import list_abandoned_files
 from ringrift_core.selfplay.shard_index import ShardIndex
 from ringrift_core.selfplay.unfinished_files import SUFFIX

@@ -27,8 +27,8 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.registry import PresentState, PromotionPolicy
 from ringrift_core.training.stages import TRAINED
+from ringrift_core.units import DAY_S
 
-DAY_S = 86_400.0
 FETCH_S = 60.0  # a gauntlet result usually arrives from the node that played it within this time
 # Takes a config key and the result's stem, and may raise StorageError.
 ReadResult = Callable[[str, str], GauntletResult]

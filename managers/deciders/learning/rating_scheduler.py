@@ -18,10 +18,10 @@ from managers.state.records.rating_lookups import find_start_strength, list_stre
 from managers.state.records.tasks import GauntletOutcome
 from managers.state.reducers.apply_command import derive_seed
 from ringrift_core.config.schema import Settings
+from ringrift_core.evaluation.ratings.strangers import list_strangers
 from ringrift_core.game.board_types import LARGE_BOARDS
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.ladder import ladder_rungs, list_rated_experts
-from ringrift_core.players.strangers import list_strangers
 
 RATING_PRIORITY = 85  # above the loop's gauntlets; below canaries, and gauntlets that a person waits for
 LONG_MATCH_FACTOR = 4  # halves the error against the bundled net

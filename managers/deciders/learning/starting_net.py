@@ -19,10 +19,10 @@ from managers.state.records.ladder_ratings import LadderRating
 from managers.state.records.learners import Learner, NetRecord, NetStatus
 from managers.state.records.rating_lookups import list_surviving_reigns, result_against_bundled
 from ringrift_core.config.schema import Settings
+from ringrift_core.evaluation.ratings.strangers import find_bundled_strength
 from ringrift_core.game.board_types import SHAPES
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import NEWEST_EXPERT
-from ringrift_core.players.strangers import find_bundled_strength
 
 
 def replace_lost_nets(state: ClusterState, lost: Collection[str]) -> ClusterState:

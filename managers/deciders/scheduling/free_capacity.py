@@ -4,7 +4,7 @@ import math
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 
-from managers.deciders.scheduling.job_resources import GB, job_devices_max, job_memory_bytes, uses_gpu
+from managers.deciders.scheduling.job_resources import job_devices_max, job_memory_bytes, uses_gpu
 from managers.deciders.scheduling.teams import is_preemptible, process_count
 from managers.deciders.scheduling.trial_scheduler import member_trial_slots
 from managers.runtime.condition import Condition, ConditionType, Severity
@@ -13,6 +13,7 @@ from managers.state.commands import Assign, Cancel, CommandPayload
 from managers.state.records.jobs import Job
 from managers.state.records.members import Member
 from managers.state.records.tasks import is_child_task
+from ringrift_core.units import GB
 
 GAUNTLET_KINDS = frozenset({"gauntlet", "part", "rating"})
 # Trials count as selfplay here, so that an experiment leaves runs and gauntlets their part of a node.

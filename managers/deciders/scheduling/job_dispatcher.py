@@ -34,7 +34,7 @@ from managers.deciders.scheduling.free_capacity import (
     usable_gpus,
 )
 from managers.deciders.scheduling.gpu_runs import nodes_without_gpu
-from managers.deciders.scheduling.job_resources import GB, gpu_slots, job_memory_bytes, process_memory_bytes, uses_gpu
+from managers.deciders.scheduling.job_resources import gpu_slots, job_memory_bytes, process_memory_bytes, uses_gpu
 from managers.deciders.scheduling.node_selector import NodeSelector, RankedNode
 from managers.deciders.scheduling.selfplay_scheduler import GameAssignment, SelfplayScheduler
 from managers.deciders.scheduling.teams import is_open_ended, process_count
@@ -47,6 +47,7 @@ from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.tasks import CHILD_KINDS, GauntletPartTask, GauntletTask, is_child_task, required_nets
 from ringrift_core.config.rental_section import PROOF_MACHINES
 from ringrift_core.config.schema import Settings
+from ringrift_core.units import GB
 
 AGEING_S = 600.0  # after this wait, a job's priority has risen by AGEING, and smaller jobs no longer overtake it
 AGEING = 10

@@ -10,11 +10,10 @@ from managers.state.records.tasks import NET_FREE_EVALUATORS, SelfplayTask, Task
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.settings_sections import GPU_SLOTS_MAX
 from ringrift_core.game.board_types import LARGE_BOARDS
+from ringrift_core.units import MB
 
 SAMPLES_PER_DEVICE = 1024  # smallest part of a batch for each device; with less, several are no faster than one
 GPU_WAIT_S = 600.0  # how long a run waits for a GPU to recover, before learning continues on CPUs
-MB = 1_000_000
-GB = 1_000 * MB
 # Memory for one process, based on measured peaks with a net of size nano on a CPU. The figures for the heuristic leave
 # out library files, which processes share and the system can evict.
 GAMES_BYTES = 200 * MB  # games by the heuristic, measured at 140 to 150 MB on small boards

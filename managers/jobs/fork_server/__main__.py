@@ -16,7 +16,7 @@ from managers.jobs.fork_server.fork_safety import require_forkable, stamp_instal
 from managers.jobs.fork_server.protocol import CODE_CHANGED, FORKABLE_COMMAND, MESSAGE_BYTES_MAX, READY, ForkRequest
 from ringrift_core.config.environment import disable_openmp_spinning, replace_environment
 from ringrift_core.jobs import preloading
-from ringrift_core.jobs.runtime.lifecycle import exit_with_parent
+from ringrift_core.system.parent_process import exit_with_parent
 
 STDIN = 0
 OUTPUT_DESCRIPTORS = (1, 2)  # standard output and standard error

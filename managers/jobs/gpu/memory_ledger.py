@@ -13,8 +13,8 @@ from ringrift_core.game.board_types import SHAPES
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.architecture_presets import NetArch
 from ringrift_core.nn.net_cost import WEIGHT_BYTES, count_parameters
+from ringrift_core.units import GIB
 
-GIB = 1 << 30
 PROCESS_BYTES = GIB  # GPU memory of a process that only evaluates positions; its CUDA context takes half
 BATCHES_BYTES = GIB  # a block of samples on the GPU, the batches built from it, and their scratch memory
 TRAINING_BYTES_MIN = 3 * GIB  # enough to train any net, if need be by splitting its batches

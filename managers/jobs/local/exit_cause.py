@@ -5,12 +5,12 @@ from collections import deque
 
 from managers.jobs.reports import LineSplitter
 from managers.state.ports import ExitCause, JobExit
+from ringrift_core.units import GIB
 
 ERROR_PREFIX = b"error: "  # prefix of the line with which a job reports why it could not continue
 LINE_BYTES_MAX = 2000
 LINES_KEPT = 20  # how many last lines of standard error explain a failure that has no such line
 CRASH_SIGNALS = frozenset({"SIGSEGV", "SIGABRT", "SIGBUS", "SIGFPE", "SIGILL", "SIGSYS", "SIGTRAP"})
-GIB = 1 << 30
 
 
 class StderrTail:

@@ -7,7 +7,7 @@ long enough and nothing is rented, its bill replaces the estimate.
 from collections.abc import Sequence
 from math import exp
 
-from managers.rental.ledger import HOUR_S, Ledger, PastMachine, Rental, RentalPhase
+from managers.rental.ledger import Ledger, PastMachine, Rental, RentalPhase
 from managers.rental.ledger_updates import accrue_running_costs, penalize_hosts, with_phase
 from managers.rental.limits import ALIVE
 from managers.rental.machine_health import FAULT_FAILURES
@@ -15,7 +15,7 @@ from managers.rental.provider import MachineCharge
 from managers.rental.traffic_costs import SMOOTHING_S
 from managers.rental.typed_replace import replace
 from ringrift_core.config.rental_section import RentalSettings
-from ringrift_core.config.section_base import DAY_S
+from ringrift_core.units import DAY_S, HOUR_S
 
 IDLE_READING_S = 300.0  # time between two readings of a bill that is not expected to change
 FINAL_LAGS = 2  # a machine's bill is complete this multiple of `lag_seconds` after it was gone

@@ -4,8 +4,9 @@ The ledger's times are on the node's clock. Each listing compares that with the 
 has changed, the machines' times are moved by as much, so that costs and deadlines follow the provider's clock.
 """
 
-from managers.rental.ledger import HOUR_S, AccountStatus, Ledger, Rental
+from managers.rental.ledger import AccountStatus, Ledger, Rental
 from managers.rental.typed_replace import replace
+from ringrift_core.units import HOUR_S
 
 STEP_MIN_S = 10.0  # smaller differences come from the rounding of HTTP dates, and from the provider's many servers
 

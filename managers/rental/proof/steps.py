@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from managers.rental.cluster_view import ClusterView
 from managers.rental.deadlines import EXPIRED
 from managers.rental.ledger import Ledger, Rental, RentalPhase
-from managers.rental.limits import MINUTE_S
 from managers.rental.proof.machine_checks import advance_shutdown
 from managers.rental.proof.records import (
     ProofStep,
@@ -22,6 +21,7 @@ from managers.rental.proof.records import (
 from managers.rental.proof.verdict import forget_expired_proofs, is_proof_required
 from managers.rental.typed_replace import replace
 from ringrift_core.config.rental_section import PROOF_MACHINES, RentalSettings
+from ringrift_core.units import MINUTE_S
 
 # A step fails once this many machines have failed it. Hosts that never start are common, so joining gets two rounds.
 MACHINE_FAILURES_MAX = {

@@ -3,10 +3,11 @@
 from collections.abc import Mapping
 
 from managers.rental.ledger import Ledger, RentalEndCause
-from managers.rental.limits import MINUTE_S, release_machines
+from managers.rental.limits import release_machines
 from managers.rental.proof.records import JOB_STEPS, ProofStep, ProviderProof, StepResult
 from managers.rental.typed_replace import replace
 from ringrift_core.config.rental_section import PROOF_MACHINES, RentalSettings
+from ringrift_core.units import MINUTE_S
 
 EXPIRY_S = 3600.0  # a passed proof is repeated after this long without any machine, since the setup may have changed
 STEP_GOALS = {

@@ -13,9 +13,9 @@ from managers.runtime.condition import Condition, ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.tasks import is_child_task
+from ringrift_core.units import GB
 
 IDLE_S = 60.0  # how long work may wait while a GPU is idle before that is reported: a job takes seconds to start
-GB = 1e9
 
 
 def find_gpu_conditions(

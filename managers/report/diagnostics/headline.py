@@ -16,8 +16,9 @@ from managers.report.diagnostics.problems import (
 )
 from managers.report.learning.strength_text import describe_strength, format_champion_elo
 from managers.report.status_records import ChampionStatus, GameStatus, NodeStatus
-from managers.report.text_format import DAY_S, MINUTE_S, as_sentence, count_with_noun, format_duration, join_names
+from managers.report.text_format import as_sentence, count_with_noun, format_duration, join_names
 from managers.runtime.condition import Condition, ConditionType
+from ringrift_core.units import DAY_S, MINUTE_S
 
 
 class AdviceEntry(NamedTuple):

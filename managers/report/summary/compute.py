@@ -4,7 +4,8 @@ from collections import Counter
 
 from managers.report.summary.inputs import SummaryInputs
 from managers.report.summary.records import ComputeSummary
-from managers.state.reducers.compute_time import HOUR_S, WORK_BY_JOB_KIND, measure_core_seconds
+from managers.state.reducers.compute_time import WORK_BY_JOB_KIND, measure_core_seconds
+from ringrift_core.units import HOUR_S
 
 
 def summarize_compute(inputs: SummaryInputs) -> ComputeSummary | None:

@@ -3,13 +3,14 @@
 from collections import defaultdict
 from collections.abc import Iterable
 
-from managers.rental.ledger import HOUR_S, STAYING, GameUsage, Ledger, RentalEndCause, RentalPhase
+from managers.rental.ledger import STAYING, GameUsage, Ledger, RentalEndCause, RentalPhase
 from managers.rental.ledger_updates import estimate_current_costs
 from managers.rental.spending_history import SpendingHistory
 from managers.report.summary.records import CostSummary, RentalStage
 from managers.report.text_format import count_with_noun, format_duration
 from managers.state.cluster_state import ClusterState
 from managers.state.records.members import RENTER
+from ringrift_core.units import HOUR_S
 
 USAGE_INTERVALS_MAX = 32
 SAMPLE_MAX_S = 120.0  # one sample of the jobs stands for at most this much time

@@ -7,7 +7,7 @@ from managers.state.records.ladder_ratings import RatingBaseline
 from managers.state.records.learners import Learner, Reign
 from managers.state.records.tasks import AgentRating
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult, NetStrength
-from ringrift_core.players.strangers import BUNDLED_STRANGER_RESULTS, find_bundled_strength
+from ringrift_core.evaluation.ratings.strangers import BUNDLED_STRANGER_RESULTS, find_bundled_strength
 
 
 def find_rating(ratings: Iterable[AgentRating], sha256: str) -> AgentRating | None:

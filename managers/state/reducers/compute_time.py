@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from managers.state.cluster_state import ClusterState, StateTransition, TransitionKind
 from managers.state.records.jobs import Job
 from managers.state.records.learners import Learner
+from ringrift_core.units import HOUR_S
 
 WORK_BY_JOB_KIND = {
     "selfplay": "selfplay",
@@ -27,7 +28,6 @@ ATTEMPT_ENDS = frozenset(
         TransitionKind.JOB_CANCELLED,
     }
 )
-HOUR_S = 3600
 
 
 def add_compute_time(

@@ -18,12 +18,12 @@ from managers.state.ports import BusyError
 from managers.state.printable_line import one_line
 from p2p.api.node_facade import NodeFacade
 from p2p.api.schemas.nets import StartUploadRequest, UploadStatus
-from p2p.exchange.retention.shard_retention import GB
 from p2p.transport.server.error_responses import RequestError, parse_request_body
 from p2p.transport.server.json_io import Handlers, json_response, parse_int_param
 from ringrift_core.errors import RingriftError, RulesError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.model_files import SIZE_MAX, file_sha256
+from ringrift_core.units import GB
 
 POLL_S = 5.0  # how long a request waits before it reports that the work continues
 RESULT_S = 30.0  # how long a result is kept for its client's next request

@@ -31,7 +31,6 @@ from p2p.transport.server import json_io
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.play.game_filter import GamesQuery
 from ringrift_core.play.schemas import (
-    GameKind,
     GameRow,
     GamesResponse,
     LiveGamesResponse,
@@ -40,6 +39,7 @@ from ringrift_core.play.schemas import (
     paginate_games,
     parse_cursor,
 )
+from ringrift_core.records.seat_info import GameKind
 
 KINDS = ("selfplay", "gauntlet", "person")
 QUERIED_NODES_MAX = 16  # most other nodes that are queried for a list

@@ -29,7 +29,7 @@ from managers.cluster.usage_history import (
     pack_stored_samples,
     unpack_sample,
 )
-from managers.machine.node_store import HOUR_S, SAMPLES_S, ResourceSample
+from managers.machine.node_store import SAMPLES_S, ResourceSample
 from managers.report.cluster_status import build_node_rows
 from managers.report.diagnostics.slowdowns import SlowdownInputs, add_slowdown_causes
 from managers.report.status_lists import CauseKind
@@ -47,6 +47,7 @@ from p2p.api.single_flight import SingleFlightCache
 from p2p.api.threads import build_response_in_thread, run_in_thread
 from p2p.transport.server.error_responses import RequestError
 from p2p.transport.server.json_io import Handlers, get_query_param, json_response, parse_int_param, raw_json_response
+from ringrift_core.units import HOUR_S
 
 ROWS_TTL_S = 1.0
 ROWS_TTL_PER_BUILD_TIME = 10  # rows are cached for at least this multiple of the time that they took to build

@@ -36,10 +36,11 @@ from p2p.transport.server.json_io import Handlers, json_response, raw_json_respo
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.play.lessons import FIRST_OPPONENT, GAME, LESSONS
-from ringrift_core.play.schemas import LessonRow, LessonsResponse, OpponentRow, PlayersResponse, SeatInfo
+from ringrift_core.play.schemas import LessonRow, LessonsResponse, OpponentRow, PlayersResponse
 from ringrift_core.players.difficulty_levels import CHAMPION, LEVELS, DifficultyLevel, find_level
 from ringrift_core.players.ladder import EXPERT_ELOS, RATED_PLAYERS
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, LEVEL_PREFIX, NET_SIMS
+from ringrift_core.records.seat_info import SeatInfo
 from ringrift_core.search.settings import NEWEST_SEARCH
 
 COURSE = LessonsResponse(

@@ -13,8 +13,8 @@ from p2p.transport.client.errors import RequestError
 from ringrift_core.config.field_types import NetSize
 from ringrift_core.config.settings_sections import SyncStrategyName
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.evaluation.result_files import Label
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.records.result_files import Label
 
 NO_REASON = "no reason given"
 SIMS_MAX = 2000  # on the largest board such a search takes 90 MB and a minute

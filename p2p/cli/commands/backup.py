@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2p.cli.shared_options import JsonOption, now_s
+from ringrift_core.units import GB
 
 if TYPE_CHECKING:
     from managers.state.cluster_state import ClusterState
     from p2p.backup.restore import RestoreResult
     from p2p.backup.verify import BackupVerification
 
-GB = 1_000_000_000
 STATE_S = 60.0  # time that the node gets to send its state
 DIGITS = 16  # messages show this many digits of a net's digest
 

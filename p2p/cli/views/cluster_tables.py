@@ -14,11 +14,10 @@ from p2p.cli.views.status import format_bundled_result
 from p2p.cli.views.values import LINE_CHARS_MAX, to_local_datetime
 from p2p.membership.voters.records import VoterRow, VotersResponse
 from ringrift_core.evaluation.ratings.estimates import format_elo
+from ringrift_core.units import GIB, MIB
 
 UNKNOWN = "unknown"
 DIGEST_CHARS = 10
-GIB = 1 << 30
-MIB = 1 << 20
 LISTED_MAX = 30  # larger clusters are summarized instead of listed
 CAUSES_MAX = 50  # lines in the table of slowdowns; the dashboard has all
 USAGE_HEADINGS = ("CPU", "memory", "disk", "GPU")

@@ -7,8 +7,9 @@ from managers.jobs.log_tails import LogTail
 from managers.report.job_records import JobDetail
 from managers.report.text_format import format_short_duration
 from managers.state.printable_line import one_line
-from p2p.cli.views.cluster_tables import DIGEST_CHARS, MIB
+from p2p.cli.views.cluster_tables import DIGEST_CHARS
 from p2p.cli.views.values import LINE_CHARS_MAX, format_time
+from ringrift_core.units import MIB
 
 DIGEST = re.compile("[0-9a-f]{64}")
 INDENT = "  "

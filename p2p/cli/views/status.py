@@ -22,13 +22,13 @@ from p2p.cli.program_paths import add_program_paths
 from p2p.cli.views.responsive_table import DASH, TerminalTable
 from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult
+from ringrift_core.units import MIB
 
 RECENT_MAX = 8  # how many of the latest outcomes are shown
 JOBS_SHOWN_MAX = 20
 ADVICE_SHOWN_MAX = 5
 STYLES = {"bad": "bold red", "warn": "yellow", "news": "bold", "quiet": "bold"}
 PROGRESS_LINES = 5  # plain output reports each step towards the next champion this many times
-MIB = 1 << 20
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,8 +9,9 @@ from pathlib import Path
 
 from p2p.doctor.gpu.results import AllReduceSpec
 from ringrift_core.errors import TrainingError
-from ringrift_core.jobs.runtime.lifecycle import ERROR_EXIT_CODE, JobControl, exit_with_parent
+from ringrift_core.jobs.runtime.lifecycle import ERROR_EXIT_CODE, JobControl
 from ringrift_core.jobs.torchrun import ERROR_PREFIX, is_torchrun_worker, run_local_ranks
+from ringrift_core.system.parent_process import exit_with_parent
 
 MODULE = "p2p.doctor.gpu.all_reduce"
 ELEMENTS = 1 << 22  # 16 MB, like a bucket of gradients; NCCL sends small tensors by another protocol

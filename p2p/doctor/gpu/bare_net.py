@@ -21,7 +21,6 @@ from ringrift_core.commands.bench.train import PRELOADED_BATCHES, BatchFeed, cre
 from ringrift_core.config.environment import allow_all_gpu_queues
 from ringrift_core.errors import CudaError, RulesError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.runtime.lifecycle import exit_with_parent
 from ringrift_core.nn.autotune.accuracy import policy_softmax
 from ringrift_core.nn.autotune.inference_settings import choose_device, make_evaluator, random_positions
 from ringrift_core.nn.autotune.speed_measurement import GPU_PRECISIONS
@@ -35,6 +34,7 @@ from ringrift_core.search.settings import selfplay_search_settings
 from ringrift_core.selfplay.slots.cuda_check import check_cuda_kernels
 from ringrift_core.selfplay.slots.settings import SelfplaySettings
 from ringrift_core.selfplay.slots.timing import prepare_net_alone
+from ringrift_core.system.parent_process import exit_with_parent
 from ringrift_core.training.loading.batch_stream import SampleStream
 from ringrift_core.training.loading.tensors import BatchTensorBuilder
 from ringrift_core.training.replay_window.window_builder import ShardReader, build_replay_window

@@ -7,6 +7,7 @@ from managers.runtime.condition import Condition
 from managers.state.printable_line import elide_middle
 from p2p.doctor.check_result import fail, ok, warn
 from p2p.doctor.gpu.results import AllReduceResult, GpuBenchmarkReport, GpuMeasurement, GpuSharingResult, JobThroughput
+from ringrift_core.units import GB, MB
 
 SELFPLAY_BUSY = 0.9  # minimum share of the time in which the GPU must compute
 TRAINING_BUSY = 0.7
@@ -23,10 +24,8 @@ MACHINE_BUSY = 0.9  # share of all cores: above it the jobs wait for cores
 TRAINING_SHARE_MIN = 0.8  # share of its speed that training must keep beside selfplay
 BUSY_MIN = 0.9  # minimum utilization of a GPU that selfplay and training share
 SELFPLAY_SHARE_MAX = 0.2  # selfplay that keeps more than this share of its speed is not yielding to training
-MB = 1_000_000
 GROWTH_BYTES_MAX = 5 * MB  # per net; a process plays with up to 40 nets
 REPORT_BUG = "rerun the test with --json, and include the output in a bug report"
-GB = 1e9
 
 
 def assess_gpu_benchmark(report: GpuBenchmarkReport) -> tuple[Condition, ...]:

@@ -23,8 +23,8 @@ from p2p.exchange.transfer.download_installer import validate_shard_manifest
 from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.transport.client.signed_calls import CallError
 from ringrift_core.audit.cheat_detection import LAST_SAMPLES, AuditCounts, CheatingTest
+from ringrift_core.audit.reader_messages import ShardCheckRequest
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.reader_messages import ShardCheckRequest
 from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, MANIFEST_BYTES_MAX, MANIFEST_SUFFIX, ShardManifest
 from ringrift_core.storage import make_folder, write_atomic
 

@@ -29,8 +29,8 @@ from p2p.exchange.shard_reader import ShardReaderProcess
 from p2p.exchange.transfer.download_installer import find_local_file
 from p2p.exchange.transfer.parallel_download import FetchError, Throttle, no_throttle
 from ringrift_core.audit.cheat_detection import LOW_COVERAGE, AuditCounts, CheatingTest, LowCoverageDetector
+from ringrift_core.audit.reader_messages import ShardCheckRequest, ShardCheckResponse
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.reader_messages import ShardCheckRequest, ShardCheckResponse
 from ringrift_core.selfplay.shard_manifest import ShardManifest
 
 INVALID_BLOCK_S = 3600.0  # how long a guest is blocked after an invalid shard

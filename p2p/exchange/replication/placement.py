@@ -23,10 +23,10 @@ from functools import cached_property
 
 from managers.files.file_ref import FileRef
 from managers.files.records import MissingShards
+from ringrift_core.units import DAY_S
 
 ROWS_MAX = 50  # most groups of missing shards that are reported
 REPLICAS = 2
-DAY_S = 86_400
 # Nodes that hold a shard, with their references to it, by digest; guests come last.
 Holders = Mapping[str, Sequence[tuple[str, FileRef]]]
 

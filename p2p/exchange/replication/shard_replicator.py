@@ -32,8 +32,8 @@ from p2p.exchange.replication.placement import (
 from p2p.exchange.replication.sync_progress import SyncPassTracker
 from p2p.exchange.transfer.parallel_download import FetchError
 from ringrift_core.errors import StorageError
+from ringrift_core.units import GB
 
-GB = 1_000_000_000
 FETCHED_AT_ONCE = 2
 FETCHED_PER_PASS = 64  # the next pass starts with the newest shards again
 # Until a node has announced a shard, its first passes come this quickly, so that a small cluster's games count early.

@@ -14,11 +14,12 @@ from managers.local_node import LocalNode
 from managers.runtime.clock import machine_lag_s
 from managers.runtime.every import periodic_service
 from p2p.exchange.retention.net_eviction import choose_evicted_nets
-from p2p.exchange.retention.shard_retention import DEADLINE_S, GAME_RETENTION, GB, disk_shortage_bytes
+from p2p.exchange.retention.shard_retention import DEADLINE_S, GAME_RETENTION, disk_shortage_bytes
 from p2p.exchange.transfer.partial_downloads import SUFFIX
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry, Stage
 from ringrift_core.training.run_files.run_folder import CANDIDATE_FILE, STATE_FILE
+from ringrift_core.units import GB
 
 POLL_S = 60.0
 PASS_S = 600.0

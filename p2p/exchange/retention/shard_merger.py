@@ -26,9 +26,9 @@ from p2p.exchange.replication.placement import durable_merged_shards
 from p2p.exchange.shard_reader import ShardReaderProcess
 from p2p.exchange.transfer.download_installer import find_local_file
 from p2p.exchange.transfer.parallel_download import FetchError
+from ringrift_core.audit.reader_messages import ShardCheckRequest
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.merge_policy import is_merge_due
-from ringrift_core.selfplay.reader_messages import ShardCheckRequest
 from ringrift_core.selfplay.shard_manifest import PARTS_MAX
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.selfplay")

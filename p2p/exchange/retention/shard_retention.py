@@ -19,10 +19,10 @@ from managers.runtime.duties import DutySpec
 from managers.runtime.every import periodic_service
 from p2p.exchange.context import FileExchangeContext
 from ringrift_core.training.replay_window.window_size import reachable_samples
+from ringrift_core.units import GB
 
 POLL_S = 60.0
 POLL_TIMEOUT_S = 600.0
-GB = 1_000_000_000
 SPARE_GB = 3.0  # free space that is kept above `node.disk_floor_gb`, where the node would stop working
 FREED_GB = 2.0  # this much more is freed, so that not every pass deletes a few files
 WINDOWS = 2.0  # this many times the present replay window is kept, because the window grows

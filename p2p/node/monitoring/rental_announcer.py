@@ -19,7 +19,7 @@ from managers.report.summary.costs import END_TEXTS, find_end_cause, find_rental
 from managers.report.summary.inputs import SummaryInputs
 from managers.report.summary.records import RentalStage
 from managers.report.summary.text import format_summary
-from managers.report.text_format import DAY_S
+from ringrift_core.units import DAY_S
 
 BUDGET_THRESHOLDS = (0.5, 0.8)  # an event is published when these shares of the budget are spent
 

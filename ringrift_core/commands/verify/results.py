@@ -11,7 +11,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gate.gauntlet_result import FOLDER, read_gauntlet
 from ringrift_core.evaluation.gate.verification import check_gauntlet, check_match
 from ringrift_core.evaluation.matches.match_file import read_match
-from ringrift_core.evaluation.result_files import STEM_DIGITS, replace_unprintable
+from ringrift_core.records.result_files import STEM_DIGITS, replace_unprintable
 
 NODE_DATABASE = "node.sqlite"  # beside the results folder of a node
 STEM = re.compile(f"[0-9a-f]{{{STEM_DIGITS}}}")

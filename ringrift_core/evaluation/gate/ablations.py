@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from ringrift_core.evaluation.gate.roles import OpponentRole
-from ringrift_core.evaluation.matches.match_file import MatchAgent
+from ringrift_core.players.match_agent import MatchAgent
 from ringrift_core.players.names import format_search_options, parse_search_options
 from ringrift_core.search.settings import GumbelSettings, PuctSettings
 

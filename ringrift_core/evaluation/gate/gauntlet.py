@@ -33,12 +33,13 @@ from ringrift_core.evaluation.gate.thresholds import (
     alpha_for_nth_candidate,
     matchup_rules,
 )
-from ringrift_core.evaluation.matches.match_file import MatchAgent, write_match
+from ringrift_core.evaluation.matches.match_file import write_match
 from ringrift_core.evaluation.matches.runner import MatchGameRecord, MatchResult
 from ringrift_core.evaluation.matches.series import NO_HOOKS, MatchSeries, SeriesHooks
 from ringrift_core.evaluation.openings import NEWEST_BOOK, Opening, OpeningBook
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import Agent, load_agent, with_search
+from ringrift_core.players.match_agent import MatchAgent
 from ringrift_core.search.settings import GumbelSettings
 from ringrift_core.storage import make_writable_folder
 

@@ -12,13 +12,14 @@ from typing import Annotated, ClassVar, Literal, Self
 
 from pydantic import Field, model_validator
 
-from ringrift_core.evaluation import result_files
 from ringrift_core.evaluation.gate.ablations import ablation_roles
 from ringrift_core.evaluation.gate.roles import ABLATIONS, OpponentRole
 from ringrift_core.evaluation.gate.sprt import SprtOutcome
 from ringrift_core.evaluation.gate.thresholds import PassRule
-from ringrift_core.evaluation.matches.match_file import MatchAgent, OpeningBookRef, fits_v1_format
+from ringrift_core.evaluation.matches.match_file import OpeningBookRef, fits_v1_format
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.match_agent import MatchAgent
+from ringrift_core.records import result_files
 
 FOLDER = "gauntlets"
 RESULT_BYTES_MAX = 1 << 20

@@ -10,7 +10,7 @@ from typing import Annotated, Literal
 from pydantic import Field, ValidationError
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.result_files import FrozenRecordBase
+from ringrift_core.records.result_files import FrozenRecordBase
 from ringrift_core.storage import read_bounded, write_atomic
 
 OFFER_BYTES_MAX = 1 << 20

@@ -18,7 +18,7 @@ from pydantic import AwareDatetime, ValidationError
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.matches.match_file import MATCH_BYTES_MAX, StoredGame
 from ringrift_core.evaluation.matches.runner import MatchGameRecord
-from ringrift_core.evaluation.result_files import FrozenRecordBase
+from ringrift_core.records.result_files import FrozenRecordBase
 from ringrift_core.storage import ADVICE, fsync_file, fsync_folder, make_folder, read_bounded
 
 CHUNK_FILE_BYTES_MAX = 2 * MATCH_BYTES_MAX  # a journal usually holds only a few matches of a few megabytes

@@ -18,9 +18,10 @@ from ringrift_core.evaluation.openings import Opening, OpeningBook, play_opening
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.play.recorder import GameRecorder
 from ringrift_core.players.baselines import Player
+from ringrift_core.players.match_agent import MatchAgent
 from ringrift_core.players.search_player import SearchPlayer
+from ringrift_core.records.recorder import GameRecorder
 
 GAMES_AT_ONCE = 2048  # bounds the memory of a match: some 60 KB a game on the large boards
 
@@ -115,7 +116,7 @@ def play_match(
 
 def to_stored_match(
     result: MatchResult,
-    agents: Sequence[match_file.MatchAgent],
+    agents: Sequence[MatchAgent],
     *,
     book: OpeningBook | None,
     seed: int,

@@ -11,7 +11,7 @@ from typing import Protocol
 
 import numpy as np
 
-from ringrift_core.evaluation.matches.match_file import MatchAgent, StoredGame, StoredMatch
+from ringrift_core.evaluation.matches.match_file import StoredGame, StoredMatch
 from ringrift_core.evaluation.matches.runner import (
     MatchGameRecord,
     MatchResult,
@@ -19,9 +19,10 @@ from ringrift_core.evaluation.matches.runner import (
     to_stored_match,
 )
 from ringrift_core.evaluation.openings import Opening, OpeningBook
-from ringrift_core.play.recorder import GameRecorder
-from ringrift_core.play.schemas import SeatInfo
 from ringrift_core.players.factory import Agent
+from ringrift_core.players.match_agent import MatchAgent
+from ringrift_core.records.recorder import GameRecorder
+from ringrift_core.records.seat_info import SeatInfo
 
 GPU_CHUNKS = 8  # chunks played at once on a GPU, so that each of two nets searches 256 games instead of 32
 

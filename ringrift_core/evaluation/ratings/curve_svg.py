@@ -18,7 +18,7 @@ from ringrift_core.evaluation.ratings.learning_curve import (
     LearningCurvePoint,
     WinRate,
 )
-from ringrift_core.evaluation.result_files import replace_unprintable
+from ringrift_core.records.result_files import replace_unprintable
 
 TICK_STEPS_MAX = 7  # maximum number of steps between ticks
 DECADES_MIN = 1.5  # positive values that span at least this many powers of ten get a logarithmic axis

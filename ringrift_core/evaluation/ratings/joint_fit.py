@@ -20,8 +20,8 @@ from ringrift_core.evaluation.confidence_intervals import Z
 from ringrift_core.evaluation.elo_conversion import ELO_PER_UNIT
 from ringrift_core.evaluation.ratings import plackett_luce
 from ringrift_core.evaluation.ratings.outcomes import GameTally
-from ringrift_core.evaluation.result_files import STEM_DIGITS
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
+from ringrift_core.records.result_files import STEM_DIGITS
 
 ANCHOR = f"{HEURISTIC_V1_DIGEST[:STEM_DIGITS]}:-"  # heuristic-v1 without a search
 ANCHOR_ELO = 1200.0

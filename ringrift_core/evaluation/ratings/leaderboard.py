@@ -8,13 +8,14 @@ from pathlib import Path
 
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.confidence_intervals import Z
-from ringrift_core.evaluation.matches.match_file import MatchAgent, StoredMatch, read_match, read_rated_matches
+from ringrift_core.evaluation.matches.match_file import StoredMatch, read_match, read_rated_matches
 from ringrift_core.evaluation.ratings import joint_fit
 from ringrift_core.evaluation.ratings.goodness_of_fit import GoodnessOfFit, check_fit
 from ringrift_core.evaluation.ratings.joint_fit import AnchorConnectivity, Rating
 from ringrift_core.evaluation.ratings.outcomes import GameTally, tally_by_config
-from ringrift_core.evaluation.result_files import replace_unprintable
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.match_agent import MatchAgent
+from ringrift_core.records.result_files import replace_unprintable
 
 NAME_COLUMNS_MAX = 48
 POOR_FIT_P_VALUE = 0.01  # below it the table warns that the ratings do not explain the games

@@ -15,11 +15,11 @@ from ringrift_core.errors import PreconditionError
 from ringrift_core.evaluation.confidence_intervals import block_win_rate_interval
 from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.evaluation.gate.thresholds import matchup_rules
-from ringrift_core.evaluation.matches.match_file import MatchAgent
 from ringrift_core.evaluation.ratings.estimates import NetStrength
 from ringrift_core.evaluation.ratings.joint_fit import ANCHOR, AnchorConnectivity, FittedRatings, fit_ratings
 from ringrift_core.evaluation.ratings.outcomes import GameTally
 from ringrift_core.players.ladder import RATED_PLAYERS
+from ringrift_core.players.match_agent import MatchAgent
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT_V2, NET_SIMS
 
 RANDOM = MatchAgent(name="random", sha256=BUILT_IN_PLAYERS["random"].sha256, sims=None).id

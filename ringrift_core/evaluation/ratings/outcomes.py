@@ -13,8 +13,9 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
 from ringrift_core.errors import PreconditionError
-from ringrift_core.evaluation.matches.match_file import MatchAgent, StoredGame, StoredMatch
+from ringrift_core.evaluation.matches.match_file import StoredGame, StoredMatch
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.match_agent import MatchAgent
 
 GAME_DIGEST_BYTES = 16
 

@@ -108,13 +108,12 @@ def apply_action(geometry: Table, state: Words, scratch: Words, out: Words, acti
 
 
 @kernel
-def play_forced_decisions(g: Table, s: Words, w: Words, out: Words) -> int:
+def play_forced_decisions(geometry: Table, state: Words, scratch: Words, out: Words) -> int:
     """Play forced decisions, leave the legal list in `out`; return its length: 0 at the end, else two or more."""
-    # The parameters keep their released names: g is the geometry, s the state, and w the scratch array.
-    count = list_legal(g, s, w, out)
+    count = list_legal(geometry, state, scratch, out)
     while count == 1:
-        apply_action(g, s, w, out, out[0])
-        count = list_legal(g, s, w, out)
+        apply_action(geometry, state, scratch, out, out[0])
+        count = list_legal(geometry, state, scratch, out)
     return count
 
 

@@ -18,10 +18,9 @@ def begin_game(geometry: Table, state: Words) -> None:
 
 
 @entry("g s s ids")
-def legal_decisions(g: Table, s: Words, w: Words, out: Words) -> int:
+def legal_decisions(geometry: Table, state: Words, scratch: Words, out: Words) -> int:
     """Write the legal ids [<= actions], ascending; return how many."""
-    # The parameters keep their released names: g is the geometry, s the state, and w the scratch array.
-    return list_legal(g, s, w, out)
+    return list_legal(geometry, state, scratch, out)
 
 
 @entry("g s s ids int")

@@ -7,11 +7,9 @@ Linux sends SIGTERM as soon as the thread that started the job ends, so that thr
 run. On other systems the job notices at its next report that nobody is reading it.
 """
 
-import ctypes
 import json
 import os
 import select
-import signal
 import sys
 from collections.abc import Callable
 from time import monotonic
@@ -21,7 +19,6 @@ ALIVE_EVERY_S = 10.0  # time without another report after which a heartbeat is d
 READER_EVERY_S = 1.0  # interval between checks that the reports still have a reader
 OUT_OF_MEMORY_EVENT = "out_of_memory"  # reported before a job exits for that cause
 ERROR_EXIT_CODE = 2  # the job has said in one line why it cannot continue
-PR_SET_PDEATHSIG = 1  # prctl(2)
 
 EmitReport = Callable[[dict[str, object]], None]
 
@@ -82,20 +79,3 @@ def is_stdout_closed() -> bool:
     pipe = select.poll()
     pipe.register(1, 0)  # poll reports errors and hang-ups without being asked for them
     return any(event & (select.POLLERR | select.POLLHUP) for _, event in pipe.poll(0))
-
-
-def exit_with_parent(on_orphaned: Callable[[], None]) -> bool:
-    """Have the kernel send SIGTERM when the parent ends, and return whether that is possible.
-
-    `on_orphaned` is called if the parent ends before the request takes effect.
-    """
-    if sys.platform != "linux":
-        return False
-    parent = os.getppid()
-    try:
-        status = ctypes.CDLL(None, use_errno=True).prctl(PR_SET_PDEATHSIG, int(signal.SIGTERM), 0, 0, 0)
-    except OSError, AttributeError:  # no such library, or one without the call
-        return False
-    if os.getppid() != parent:  # it ended before the call above, so no signal will come
-        on_orphaned()
-    return int(status) == 0

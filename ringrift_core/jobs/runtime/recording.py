@@ -4,8 +4,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 from ringrift_core.jobs.spec import GauntletSpec, SelfplaySpec
-from ringrift_core.play.recorder import GameRecorder
-from ringrift_core.play.schemas import SeatInfo
+from ringrift_core.records.recorder import GameRecorder
+from ringrift_core.records.seat_info import SeatInfo
 
 
 @contextmanager

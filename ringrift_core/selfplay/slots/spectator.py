@@ -3,7 +3,7 @@
 import numpy as np
 
 from ringrift_core.game.state_vector import END_REASONS
-from ringrift_core.play.recorder import GameRecorder
+from ringrift_core.records.recorder import GameRecorder
 from ringrift_core.search.batched_search import summarize_decisions
 from ringrift_core.selfplay.kernels import replay
 from ringrift_core.selfplay.slots.games import SlotGames

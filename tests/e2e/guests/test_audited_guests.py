@@ -17,11 +17,11 @@ from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.transport.client.signed_calls import CallRefusedError
 from ringrift_core.audit.cheat_detection import LAST_SAMPLES
+from ringrift_core.audit.reader import handle_request
 from ringrift_core.players.heuristic_scoring import HeuristicEvaluator
 from ringrift_core.players.names import UNIFORM_DIGEST
 from ringrift_core.search.evaluator import UniformEvaluator
 from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
-from ringrift_core.selfplay.reader import handle_request
 from ringrift_core.selfplay.shard_io import write_shard_columns
 from ringrift_core.selfplay.shard_manifest import MergedSourceShard, ShardPlayer
 from tests.e2e.programs.exchange_cluster import ExchangeCluster, run

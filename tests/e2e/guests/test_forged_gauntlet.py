@@ -43,10 +43,10 @@ from ringrift_core.evaluation.gate.gauntlet import (
     ablation_opponents,
     gauntlet_opponents,
 )
-from ringrift_core.evaluation.matches.match_file import MatchAgent
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.baselines import HeuristicPlayer, RandomPlayer
 from ringrift_core.players.factory import Agent
+from ringrift_core.players.match_agent import MatchAgent
 from ringrift_core.registry.checkpoint_import import admit_net
 from tests.support.builders.cluster_state import StateBuilder
 from tests.support.builders.training_shards import shard

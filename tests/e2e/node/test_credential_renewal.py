@@ -15,8 +15,8 @@ from time import monotonic
 import psutil
 import pytest
 
-from p2p.auth.expiry_warnings import DAY_S
 from p2p.membership.join.guest_tokens import redeem_join_token
+from ringrift_core.units import DAY_S
 from tests.forkserver.prepared import build_fork_arguments
 from tests.support.nodes.process_cluster import WAIT_S, ProcessCluster, is_converged
 from tests.support.nodes.recorded_node import RecordedNode

@@ -12,7 +12,7 @@ from managers.cluster.hardware_reports import OWN_VERSIONS
 from managers.cluster.heartbeat_table import NodeReport, ReportedRunningJob
 from managers.deciders.audit import trust
 from managers.deciders.scheduling.free_capacity import ReportedCapacity
-from managers.deciders.scheduling.job_resources import GB, job_memory_bytes, jobs_per_gpu_max, uses_gpu
+from managers.deciders.scheduling.job_resources import job_memory_bytes, jobs_per_gpu_max, uses_gpu
 from managers.jobs.game_counts import report_interval_s
 from managers.jobs.gpu.allocator import GpuAllocator
 from managers.jobs.progress_summary import JobProgress, ProgressMetrics
@@ -42,6 +42,7 @@ from managers.state.records.tasks import (
 from p2p.exchange.retention.shard_retention import SPARE_GB
 from ringrift_core.selfplay.spool import PACK_S
 from ringrift_core.training.sample_reuse import spent_sample_budget
+from ringrift_core.units import GB
 from tests.sim.cluster.gpu_sharing import GpuSharing
 from tests.sim.cluster.machine_speeds import MATCH_SEARCH, UniformMachines, Workload, mean_sims
 from tests.sim.cluster.resources import DiskSpace, InternetLink

@@ -19,7 +19,7 @@ from managers.rental.ledger_updates import RenterRoleGrant, take_over_ledger
 from managers.rental.limits import first_lifetime_s
 from managers.rental.proof.records import ProofStep, StepResult, passed
 from managers.rental.provider import MachineLaunchSpec
-from managers.rental.traffic_costs import GB, INSTALL_GB, READING_S, TrafficReading
+from managers.rental.traffic_costs import INSTALL_GB, READING_S, TrafficReading
 from managers.rental.view_builder import RenterObservations, build_cluster_view
 from managers.state.commands import CommandPayload, Drain, Invite, RemoveMember, RequestFinalTests, SetRentalPauses
 from managers.state.records.members import NodeTrustOrigin
@@ -28,6 +28,7 @@ from p2p.rental import orphan_shutdown
 from p2p.rental.renter import POLL_S, Renter
 from p2p.transport.client.signed_calls import CallError
 from ringrift_core.config.rental_section import MachineRequest
+from ringrift_core.units import GB
 from tests.clouds.account import Account
 from tests.clouds.market import HOUR, Market, MarketError, RentedMachine, State
 from tests.sim.cluster.fake_node import FakeNode

@@ -26,8 +26,9 @@ from ringrift_core.evaluation.gate.gauntlet_result import MatchupResult as Store
 from ringrift_core.evaluation.gate.roles import ABLATIONS, OpponentRole
 from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
 from ringrift_core.evaluation.gate.thresholds import BETA, GateThresholds, alpha_for_nth_candidate, matchup_rules
-from ringrift_core.evaluation.matches.match_file import MatchAgent, OpeningBookRef
+from ringrift_core.evaluation.matches.match_file import OpeningBookRef
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.match_agent import MatchAgent
 from ringrift_core.players.names import BUILT_IN_PLAYERS, NET_SIMS, UNIFORM_DIGEST
 from tests.support.builders.cluster_state import rating_outcome
 

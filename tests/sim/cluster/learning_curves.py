@@ -17,12 +17,12 @@ from ringrift_core.evaluation.elo_conversion import elo_to_win_rate, win_rate_af
 from ringrift_core.evaluation.matches.significance import count_games, count_wins
 from ringrift_core.evaluation.ratings.champion_rating import RatingPlan, rate_champion
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloEstimate, StrangerResult
+from ringrift_core.evaluation.ratings.strangers import TABLE_FILE, list_strangers
 from ringrift_core.game.board_types import LARGE_BOARDS
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net_cost import WEIGHT_BYTES, count_parameters
 from ringrift_core.players.ladder import EXPERT_ELOS, ladder_rungs, list_rated_experts
 from ringrift_core.players.names import NET_SIMS
-from ringrift_core.players.strangers import TABLE_FILE, list_strangers
 from tests.sim.cluster.hidden_strengths import HiddenStrengths
 
 STRANGER_SHARES: dict[str, list[float]] = {}  # by game: what each stranger wins against the bundled net

@@ -15,8 +15,8 @@ from managers.deciders.learning.traffic_budgets import (
 )
 from p2p.exchange.manifests import NET_CHUNK_BYTES
 from p2p.exchange.retention.net_eviction import choose_evicted_nets
-from p2p.exchange.retention.shard_retention import GB
 from p2p.exchange.transfer.relay_chain import RelayChain
+from ringrift_core.units import GB
 
 if TYPE_CHECKING:
     from tests.sim.cluster.fake_node import FakeNode

@@ -8,8 +8,8 @@ from math import inf
 from statistics import median
 from typing import TYPE_CHECKING
 
-from managers.rental.traffic_costs import GB
 from managers.state.records.learners import SelfplayCount
+from ringrift_core.units import GB
 from tests.sim.cluster.resources import MBIT
 from tests.sim.cluster.shards import Shard
 from tests.sim.cluster.simulator import BEGAN_AT, ClusterSim

@@ -52,7 +52,7 @@ class CpuCosts:
                     words, times = " ".join(child.cmdline()), child.cpu_times()
                 except psutil.Error:
                     continue
-                kind = "checks" if "selfplay.reader" in words else "jobs" if node not in OWN else "own"
+                kind = "checks" if "audit.reader" in words else "jobs" if node not in OWN else "own"
                 self._seen[kind, child.pid] = times.user + times.system
 
     def of(self, kind: str) -> float:

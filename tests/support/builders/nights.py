@@ -25,8 +25,8 @@ from ringrift_core.config.schema import BOARD_TYPES, Settings
 from ringrift_core.evaluation.confidence_intervals import clopper_pearson
 from ringrift_core.evaluation.elo_conversion import elo_to_win_rate, win_rate_after_drop
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult
+from ringrift_core.evaluation.ratings.strangers import find_bundled_strength
 from ringrift_core.players.ladder import EXPERT_ELOS, list_rated_experts
-from ringrift_core.players.strangers import find_bundled_strength
 from tests.support.builders.cluster_state import StateBuilder
 
 HOUR_S = 3600.0

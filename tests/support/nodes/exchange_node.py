@@ -30,10 +30,10 @@ from p2p.exchange.manifests import NET_CHUNK_BYTES, ChunkDigestList, ManifestPag
 from p2p.exchange.shard_reader import ShardReaderProcess
 from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
+from ringrift_core.audit.reader_messages import ShardCheckResponse
 from ringrift_core.blob_digest import BlobRef
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.selfplay.reader_messages import ShardCheckResponse
 from ringrift_core.selfplay.shard_manifest import (
     MergedSourceShard,
     ShardCounts,

@@ -8,10 +8,10 @@ from enum import StrEnum
 from pathlib import Path
 
 from ringrift_core.audit.cheat_detection import LAST_SAMPLES, AuditCounts
+from ringrift_core.audit.reader_messages import ShardCheckResponse
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import BUILT_IN_PLAYERS
 from ringrift_core.search.settings import selfplay_search_settings
-from ringrift_core.selfplay.reader_messages import ShardCheckResponse
 from ringrift_core.selfplay.shard_manifest import ShardCounts, ShardHeader, ShardPlayer
 from tests.support.nodes.file_holder import write_shard_files
 

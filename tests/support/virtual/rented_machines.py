@@ -6,10 +6,11 @@ from math import inf
 
 from managers.machine.gpu_probe import Gpu, GpuSnapshot
 from managers.rental.provider import SSH_PORT, ProviderError
-from managers.rental.traffic_costs import GB, HOUR_S, INSTALL_GB, TrafficCounters
+from managers.rental.traffic_costs import INSTALL_GB, TrafficCounters
 from p2p.rental import own_machine
 from p2p.rental.launch_spec import TUNNEL, TUNNEL_HOST, TUNNEL_PORT
 from ringrift_core.errors import RingriftError
+from ringrift_core.units import GB, HOUR_S
 from tests.clouds.account import Account
 from tests.clouds.market import MarketError, RentedMachine
 from tests.clouds.provider_server import KEY

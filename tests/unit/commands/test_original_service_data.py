@@ -18,7 +18,7 @@ from ringrift_core.config.loading import load_settings
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
-from ringrift_core.play.recorded_game import prune_oldest_games
+from ringrift_core.records.recorded_game import prune_oldest_games
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.model_files import ModelFiles
 from ringrift_core.selfplay.shard_files import list_abandoned_files

@@ -7,7 +7,7 @@ import pytest
 
 from ringrift_core.commands.show_position import parse_position_target, show_position
 from ringrift_core.errors import RulesError, StorageError
-from ringrift_core.play.recorded_game import game_file_path, write_game
+from ringrift_core.records.recorded_game import game_file_path, write_game
 from tests.support.builders.played_games import played_games
 from tests.unit.play.test_game_archive import form
 

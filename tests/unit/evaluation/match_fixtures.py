@@ -6,7 +6,7 @@ from functools import cache
 
 import numpy as np
 
-from ringrift_core.evaluation.matches.match_file import MatchAgent, StoredMatch
+from ringrift_core.evaluation.matches.match_file import StoredMatch
 from ringrift_core.evaluation.matches.runner import play_match, to_stored_match
 from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.game import GameBatch
@@ -14,6 +14,7 @@ from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.baselines import HeuristicPlayer, Player, RandomPlayer
 from ringrift_core.players.factory import Agent, load_agent
+from ringrift_core.players.match_agent import MatchAgent
 
 NOW = datetime(2026, 1, 31, 12, tzinfo=UTC)
 

@@ -8,10 +8,11 @@ from itertools import count
 import numpy as np
 
 from ringrift_core.evaluation.elo_conversion import ELO_PER_UNIT
-from ringrift_core.evaluation.matches.match_file import MatchAgent, StoredGame, StoredMatch
+from ringrift_core.evaluation.matches.match_file import StoredGame, StoredMatch
 from ringrift_core.evaluation.ratings.joint_fit import ANCHOR
 from ringrift_core.evaluation.ratings.outcomes import FinishOrder, GameTally
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.match_agent import MatchAgent
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
 
 HEURISTIC = MatchAgent(name="heuristic-v1", sha256=HEURISTIC_V1_DIGEST, sims=None)

@@ -134,7 +134,7 @@ def test_a_folder_that_cannot_be_written_to_is_used_if_it_is_complete(tmp_path: 
     assert jit_cache.can_cache(jit_cache.RULES)
 
 
-@pytest.mark.parametrize("module", ["jobs.__main__", "play.__main__", "selfplay.reader"])
+@pytest.mark.parametrize("module", ["jobs.__main__", "play.__main__", "audit.reader"])
 def test_starting_numbas_threads_starts_no_process_that_tracks_semaphores(module):
     code = f"import ringrift_core.{module}, numba, psutil; numba.set_num_threads(1); print(psutil.Process().children())"
     assert subprocess.check_output([sys.executable, "-c", code], text=True) == "[]\n"

@@ -26,8 +26,8 @@ from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.jobs import gauntlet as job
 from ringrift_core.jobs.gauntlet import run_gauntlet
 from ringrift_core.jobs.spec import GauntletSpec, RequiredWinRates, read_spec
-from ringrift_core.play.recorded_game import read_game
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST, UNIFORM_DIGEST
+from ringrift_core.records.recorded_game import read_game
 
 NOW = datetime(2026, 1, 31, 12, tzinfo=UTC)
 EASY = {"random": 0.3, "heuristic": 0.02, "champion": 0.3}

@@ -15,12 +15,12 @@ from ringrift_core.evaluation.gate.verification import check_match
 from ringrift_core.evaluation.matches.match_file import read_rated_matches
 from ringrift_core.evaluation.ratings import champion_rating
 from ringrift_core.evaluation.ratings.estimates import EloEstimate
+from ringrift_core.evaluation.ratings.strangers import list_strangers
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs import rating
 from ringrift_core.jobs.spec import RatingSpec
 from ringrift_core.players.ladder import REFERENCE, ladder_rungs
 from ringrift_core.players.names import EXPERT_V1, EXPERT_V2, expert_net_path
-from ringrift_core.players.strangers import list_strangers
 from tests.support.builders.cluster_state import A, B, StateBuilder, rating_outcome
 from tests.unit.evaluation.match_fixtures import weak
 

@@ -19,7 +19,7 @@ from ringrift_core.jobs import selfplay as job
 from ringrift_core.jobs.runtime import shard_writer
 from ringrift_core.jobs.selfplay import run_selfplay, selfplay_settings
 from ringrift_core.jobs.spec import SelfplaySpec, read_spec
-from ringrift_core.play.recorded_game import read_game
+from ringrift_core.records.recorded_game import read_game
 from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING
 from ringrift_core.selfplay.shard_arrays import ShardColumns
 from ringrift_core.selfplay.shard_check import check_folder

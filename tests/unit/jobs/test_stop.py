@@ -12,9 +12,9 @@ from types import SimpleNamespace
 import pytest
 
 from ringrift_core.jobs import __main__ as entry
-from ringrift_core.jobs.runtime import lifecycle
 from ringrift_core.jobs.runtime import lifecycle as stop
 from ringrift_core.jobs.runtime.lifecycle import JobControl, JobStopped, make_raise_if_stopped
+from ringrift_core.system.parent_process import exit_with_parent
 from tests.support.system.waiting import DEADLINE_S
 
 
@@ -113,7 +113,7 @@ sys.stdin.read()
 """
 CHILD = """
 import os, signal, sys, time
-from ringrift_core.jobs.runtime.lifecycle import exit_with_parent
+from ringrift_core.system.parent_process import exit_with_parent
 signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
 assert exit_with_parent(lambda: None)
 sys.stdout = sys.stderr
@@ -141,7 +141,7 @@ def test_a_parent_that_ends_while_the_kernel_is_asked_is_noticed(monkeypatch):
     monkeypatch.setattr(os, "getppid", lambda: next(parents))
     monkeypatch.setattr(ctypes, "CDLL", lambda *_, **__: type("Library", (), {"prctl": lambda *_: 0})())
     asked = []
-    assert lifecycle.exit_with_parent(lambda: asked.append(True))
+    assert exit_with_parent(lambda: asked.append(True))
     assert asked == [True]
 
 

@@ -9,7 +9,6 @@ import torch
 from benchmarks.audited_players import evaluator_in
 from ringrift_core.audit.match_moves import find_heuristic_mismatches, make_search_checker
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.matches.match_file import MatchAgent
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs import verification
@@ -18,6 +17,7 @@ from ringrift_core.jobs.verification import make_decision_checker
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.heuristic_scoring import HeuristicEvaluator
+from ringrift_core.players.match_agent import MatchAgent
 from ringrift_core.players.names import EXPERT_V1, HEURISTIC_V1_DIGEST, expert_net_path
 from ringrift_core.players.search_player import SearchPlayer
 from ringrift_core.search.settings import default_settings

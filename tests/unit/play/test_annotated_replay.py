@@ -13,7 +13,7 @@ from ringrift_core.play.annotated_replay import (
     most_visited_plies,
     score_gains,
 )
-from ringrift_core.play.recorded_game import SearchSummary
+from ringrift_core.records.recorded_game import SearchSummary
 from tests.support.builders.positions import play, position
 from tests.unit.play.scripted_engine import TWO_TURNS, game_after
 

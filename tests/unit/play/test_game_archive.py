@@ -12,8 +12,9 @@ from ringrift_core.evaluation.matches.match_file import write_match
 from ringrift_core.play import game_archive as shelf_module
 from ringrift_core.play.game_archive import LIVE_TIMEOUT_S, GameArchive, GameFolders, MissingGameError
 from ringrift_core.play.game_filter import GamesQuery
-from ringrift_core.play.recorded_game import GAME_FORMAT, LIVE, game_file_path, write_game
-from ringrift_core.play.schemas import GameRow, SeatInfo, format_cursor, paginate_games, parse_cursor
+from ringrift_core.play.schemas import GameRow, format_cursor, paginate_games, parse_cursor
+from ringrift_core.records.recorded_game import GAME_FORMAT, LIVE, game_file_path, write_game
+from ringrift_core.records.seat_info import SeatInfo
 from ringrift_core.selfplay import shard_merge
 from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.shard_io import read_shard, write_shard

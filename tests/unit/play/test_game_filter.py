@@ -3,7 +3,8 @@
 import pytest
 
 from ringrift_core.play.game_filter import GamesQuery, matches_query
-from ringrift_core.play.schemas import GameRow, SeatInfo
+from ringrift_core.play.schemas import GameRow
+from ringrift_core.records.seat_info import SeatInfo
 
 SEATS = (SeatInfo(name="person"), SeatInfo(name="winner", sha256="a" * 64), SeatInfo(name="loser", sha256="b" * 64))
 ROW = GameRow(

@@ -22,7 +22,7 @@ from ringrift_core.play.play_sessions import (
     PlaySessions,
     SessionPlayer,
 )
-from ringrift_core.play.schemas import SeatInfo
+from ringrift_core.records.seat_info import SeatInfo
 from tests.browser.fake_game_routes import RandomSearcher
 
 SEATS = [

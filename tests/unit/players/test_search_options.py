@@ -3,9 +3,9 @@
 import pytest
 
 from ringrift_core.errors import RulesError
-from ringrift_core.evaluation.matches.match_file import MatchAgent
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import load_agent
+from ringrift_core.players.match_agent import MatchAgent
 from ringrift_core.players.names import parse_player
 from ringrift_core.search.settings import PuctSettings
 

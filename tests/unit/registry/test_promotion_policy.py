@@ -22,10 +22,11 @@ from ringrift_core.evaluation.gate.gauntlet_result import (
 from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
 from ringrift_core.evaluation.gate.thresholds import GateThresholds, PassRule, alpha_for_nth_candidate, matchup_rules
-from ringrift_core.evaluation.matches.match_file import MatchAgent, OpeningBookRef
+from ringrift_core.evaluation.matches.match_file import OpeningBookRef
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import load_agent
+from ringrift_core.players.match_agent import MatchAgent
 from ringrift_core.registry.promotion_policy import PresentState, PromotionKind, PromotionPolicy
 from tests.unit.evaluation.match_fixtures import NOW
 

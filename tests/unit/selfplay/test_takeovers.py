@@ -8,13 +8,13 @@ import numpy as np
 import pytest
 
 from ringrift_core.audit.cheat_detection import COVERAGE_GAMES, LAST_SAMPLES, CheatingTest, LowCoverageDetector
+from ringrift_core.audit.reader import handle_request
+from ringrift_core.audit.reader_messages import ShardCheckRequest
 from ringrift_core.audit.repeated_searches import SIMS_MAX, count_auditable_samples
 from ringrift_core.errors import StorageError
 from ringrift_core.players.heuristic_scoring import HeuristicEvaluator
 from ringrift_core.search.evaluator import UniformEvaluator
 from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
-from ringrift_core.selfplay.reader import handle_request
-from ringrift_core.selfplay.reader_messages import ShardCheckRequest
 from ringrift_core.selfplay.shard_io import read_manifest, read_shard, write_shard
 from ringrift_core.selfplay.shard_manifest import KEYS, ShardManifest, ShardPlayer
 from ringrift_core.selfplay.spool import pack_spool

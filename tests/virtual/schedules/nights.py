@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from managers.rental.limits import budget_runway_s
 from managers.rental.traffic_costs import UNREPORTED_GB_PER_HOUR
-from p2p.exchange.retention.shard_retention import GB
+from ringrift_core.units import GB
 from tests.clouds.market import CallFault
 from tests.sim.cluster.learning_curves import LearningCurve
 from tests.support.nodes.process_cluster import COMPUTES

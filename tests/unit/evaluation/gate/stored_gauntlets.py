@@ -5,7 +5,7 @@ from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, Search
 from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.evaluation.gate.sprt import Sprt
 from ringrift_core.evaluation.gate.thresholds import matchup_rules
-from ringrift_core.evaluation.result_files import record_stem
+from ringrift_core.records.result_files import record_stem
 from tests.unit.evaluation.match_fixtures import NOW, stored_match
 
 

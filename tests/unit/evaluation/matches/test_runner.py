@@ -12,11 +12,11 @@ from ringrift_core.evaluation.openings import OpeningBook, random_openings
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.play.recorded_game import read_game
-from ringrift_core.play.recorder import GameRecorder
-from ringrift_core.play.schemas import SeatInfo
 from ringrift_core.players.baselines import GreedyPlayer, Player, RandomPlayer
 from ringrift_core.players.factory import load_agent
+from ringrift_core.records.recorded_game import read_game
+from ringrift_core.records.recorder import GameRecorder
+from ringrift_core.records.seat_info import SeatInfo
 from tests.unit.evaluation.match_fixtures import IllegalMovePlayer
 
 

@@ -8,9 +8,9 @@ import pytest
 from ringrift_core.evaluation.ratings.champion_rating import RatingPlan, rate_champion
 from ringrift_core.evaluation.ratings.estimates import EloEstimate, StrangerResult
 from ringrift_core.evaluation.ratings.gains import judge_gain
+from ringrift_core.evaluation.ratings.strangers import find_bundled_strength
 from ringrift_core.players.ladder import EXPERT_ELOS, find_expert_line, ladder_rungs
 from ringrift_core.players.names import NEWEST_EXPERT
-from ringrift_core.players.strangers import find_bundled_strength
 from tests.sim.cluster.learning_curves import DrawnMatches
 from tests.support.builders.nights import rating_for_wins
 

@@ -9,7 +9,7 @@ import pytest
 
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.confidence_intervals import block_win_rate_interval
-from ringrift_core.evaluation.matches.match_file import MatchAgent, StoredMatch
+from ringrift_core.evaluation.matches.match_file import StoredMatch
 from ringrift_core.evaluation.ratings.curve_svg import ELO_PX, LEFT_PX, RIGHT_PX, SHARES_PX, render_curve_svg
 from ringrift_core.evaluation.ratings.estimates import NetStrength
 from ringrift_core.evaluation.ratings.joint_fit import AnchorConnectivity
@@ -26,6 +26,7 @@ from ringrift_core.evaluation.ratings.learning_curve import (
 from ringrift_core.evaluation.ratings.outcomes import tally_one_config
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import load_agent
+from ringrift_core.players.match_agent import MatchAgent
 from tests.support.builders.champion_ratings import RESULT
 from tests.unit.evaluation.simulated_matches import HEURISTIC, net, stored
 

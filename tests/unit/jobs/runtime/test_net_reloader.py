@@ -24,8 +24,8 @@ from ringrift_core.nn.formats.checkpoint import Checkpoint
 from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator
-from ringrift_core.play.recorded_game import read_game
 from ringrift_core.players.factory import NamedEvaluator, load_evaluator
+from ringrift_core.records.recorded_game import read_game
 from ringrift_core.selfplay.shard_check import check_folder
 from ringrift_core.selfplay.shard_files import list_shard_paths
 from ringrift_core.selfplay.shard_io import read_shard

@@ -2,9 +2,10 @@
 
 import pytest
 
-from managers.deciders.member_expiry import HOUR_S, MemberExpiryPolicy, SilenceAccumulator
+from managers.deciders.member_expiry import MemberExpiryPolicy, SilenceAccumulator
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Join, RemoveMember, SetVoters
+from ringrift_core.units import HOUR_S
 from tests.support.builders.cluster_state import StateBuilder
 from tests.support.builders.settings import build_settings
 

@@ -10,7 +10,7 @@ import pytest
 
 from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from managers.jobs import distillation
-from managers.jobs.distillation import DAY_S, RETRY_S, DistillationService
+from managers.jobs.distillation import RETRY_S, DistillationService
 from managers.machine.gpu_probe import Gpu
 from managers.state.commands import Drain, HaltAll, ResumeAll, TakeRole
 from managers.state.exclusive_role import ExclusiveRole
@@ -18,6 +18,7 @@ from managers.state.ports import ExitCause
 from managers.state.proposer import Proposer
 from managers.state.records.members import DISTILLATION_LEADER
 from managers.state.records.tasks import TrainingTask
+from ringrift_core.units import DAY_S
 from tests.support.builders.cluster_state import GAME, A, B, StateBuilder
 from tests.support.system.threadless_loop import settle, threadless
 from tests.unit.managers.jobs.test_job_manager import FakeChild, Inputs, JobManagerHarness, until

@@ -3,15 +3,10 @@
 import pytest
 
 from managers.jobs import memory_budget as under_test
-from managers.jobs.memory_budget import (
-    GIB,
-    GPU_SELFPLAY_BYTES,
-    PLANNED_SHARE,
-    gpu_selfplay_budget,
-    job_memory_budget,
-)
+from managers.jobs.memory_budget import GPU_SELFPLAY_BYTES, PLANNED_SHARE, gpu_selfplay_budget, job_memory_budget
 from managers.machine.resource_monitor import SLURM_CORE_BYTES
 from ringrift_core.system.resources import UsableMemory
+from ringrift_core.units import GIB
 from tests.support.builders.cluster_state import GAME
 from tests.support.builders.settings import build_settings
 

@@ -15,7 +15,6 @@ from managers.machine.node_store import (
     AHEAD_S,
     CODES_MAX,
     FACTS_MAX,
-    HOUR_S,
     OTHER,
     SAMPLES_S,
     VALUE_BYTES_MAX,
@@ -29,6 +28,7 @@ from managers.machine.state_manager import StateManager
 from managers.runtime.circuit_breaker import StoredCircuit
 from managers.state.ports import BusyError
 from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.units import HOUR_S
 
 NOW = 1_900_000_000.0
 

@@ -6,7 +6,7 @@ import pytest
 
 from managers.deciders.scheduling.free_capacity import ReportedCapacity
 from managers.deciders.scheduling.job_dispatcher import Dispatcher
-from managers.deciders.scheduling.job_resources import GB, NET_BYTES
+from managers.deciders.scheduling.job_resources import NET_BYTES
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from managers.events.records import EventRow
@@ -21,6 +21,7 @@ from managers.report.job_details import (
 from managers.report.learning.champion_eta import EtaEstimator
 from managers.state.commands import Assign, Cancel, Complete, Drain, Fail
 from managers.state.records.jobs import Job
+from ringrift_core.units import GB
 from tests.support.builders.cluster_state import (
     GAME,
     NODE,

@@ -3,7 +3,8 @@
 import pytest
 
 from p2p.auth.access_tokens import make_view_token
-from p2p.auth.expiry_warnings import DAY_S, CertificateValidity, check_certificate_expiry, check_token_expiry
+from p2p.auth.expiry_warnings import CertificateValidity, check_certificate_expiry, check_token_expiry
+from ringrift_core.units import DAY_S
 from tests.support.builders.cluster_state import START, StateBuilder
 
 

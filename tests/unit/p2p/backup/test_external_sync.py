@@ -15,7 +15,8 @@ from managers.state.commands import TakeRole
 from managers.state.exclusive_role import ExclusiveRole
 from managers.state.records.members import EXTERNAL_SYNC_LEADER
 from p2p.backup import external_sync
-from p2p.backup.external_sync import HOUR_S, MISSED_MAX, POSTPONED_MAX, RETRY_S, BackupScheduler
+from p2p.backup.external_sync import MISSED_MAX, POSTPONED_MAX, RETRY_S, BackupScheduler
+from ringrift_core.units import HOUR_S
 from tests.support.builders.cluster_state import StateBuilder
 from tests.support.nodes.direct_calls import in_background
 from tests.support.system.io_errors import unreadable

@@ -7,8 +7,8 @@ import pytest
 
 from p2p.exchange import shard_reader
 from p2p.exchange.shard_reader import IDLE_S, ShardReaderProcess
+from ringrift_core.audit.reader_messages import ShardCheckRequest
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.reader_messages import ShardCheckRequest
 from ringrift_core.storage import UnreadableError
 from tests.support.system.virtual_time import run_virtual
 

@@ -13,11 +13,12 @@ from managers.rental.plan_edits import end_own_machines, grant_allowance
 from managers.rental.provider import MachineLaunchSpec
 from managers.rental.restored_ledger import build_restored_ledger
 from managers.rental.spending_history import SpendingHistory
-from managers.rental.traffic_costs import GB, INSTALL_GB, UNMEASURED_GB_PER_HOUR, UNREPORTED_GB_PER_HOUR, TrafficPrice
+from managers.rental.traffic_costs import INSTALL_GB, UNMEASURED_GB_PER_HOUR, UNREPORTED_GB_PER_HOUR, TrafficPrice
 from managers.rental.typed_replace import replace
 from p2p.rental.renter import POLL_S, Renter
 from p2p.rental.stopped_node import OfflineClusterStub
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
+from ringrift_core.units import GB
 from tests.clouds.account import Account
 from tests.clouds.market import DAY, HOUR, CallFault, Host, Market, MarketTimings, StartBehavior
 from tests.support.system.threadless_loop import threadless

@@ -28,7 +28,7 @@ from managers.rental.provider import (
     OfferRefusedError,
     ProviderError,
 )
-from managers.rental.traffic_costs import EXPECTED_GB_PER_HOUR, GB, INSTALL_GB, READING_S, TrafficPrice
+from managers.rental.traffic_costs import EXPECTED_GB_PER_HOUR, INSTALL_GB, READING_S, TrafficPrice
 from managers.runtime.every import every
 from p2p.rental.cost_forecast import build_forecast
 from p2p.rental.offers import fetch_offers
@@ -39,6 +39,7 @@ from p2p.rental.traffic_poller import TrafficPoller
 from p2p.transport.client.signed_calls import CallError
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from ringrift_core.errors import StorageError
+from ringrift_core.units import GB
 from tests.clouds.account import RateLimitedAccount
 from tests.clouds.market import HOUR, Host, Market, StartBehavior
 from tests.support.system.threadless_loop import threadless

@@ -4,7 +4,7 @@ import pytest
 
 from managers.deciders.decision import Decision
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController, gauntlet_options
-from managers.deciders.learning.promotion_controller import DAY_S, FETCH_S, PromotionBlocker, PromotionController
+from managers.deciders.learning.promotion_controller import FETCH_S, PromotionBlocker, PromotionController
 from managers.report.status_lists import render_wait_row
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Promote, QueueGauntlet, RollBack
@@ -13,6 +13,7 @@ from managers.state.records.tasks import GauntletOptions
 from ringrift_core.config.loading import load_settings
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.settings_sections import PromotionSettings
+from ringrift_core.units import DAY_S
 from tests.support.builders.cluster_state import GAME, NETS, START, add_net_command
 from tests.unit.managers.stored_gauntlets import STRONG, WEAK, GauntletState
 

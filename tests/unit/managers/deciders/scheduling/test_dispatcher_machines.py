@@ -8,13 +8,14 @@ import pytest
 from managers.deciders.decision import Decision
 from managers.deciders.scheduling.free_capacity import FreeCapacity, ReportedCapacity
 from managers.deciders.scheduling.job_dispatcher import AGEING_S, Dispatcher
-from managers.deciders.scheduling.job_resources import GAMES_BYTES, GB, GPU_WAIT_S, NET_BYTES
+from managers.deciders.scheduling.job_resources import GAMES_BYTES, GPU_WAIT_S, NET_BYTES
 from managers.deciders.scheduling.node_selector import NodeSelector
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import Assign, Cancel, CommandEnvelope, Complete, Fail, encode
 from managers.state.records.jobs import Job
 from managers.state.records.tasks import SelfplayOutcome
 from managers.state.state_machine import StateMachine
+from ringrift_core.units import GB
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, StateBuilder, selfplay, training
 from tests.support.builders.settings import build_settings
 

@@ -6,9 +6,9 @@ import pytest
 
 from managers.deciders.scheduling.job_resources import job_devices_max
 from managers.jobs.gpu.allocator import COOLDOWN_S, PREEMPTION_S, GpuAllocator, HostShare, describe_device_mismatch
-from managers.jobs.gpu.memory_ledger import GIB
 from managers.jobs.memory_budget import MemoryBudget
 from managers.machine.gpu_probe import Gpu
+from ringrift_core.units import GIB
 from tests.support.builders.cluster_state import A, canary, selfplay, training
 from tests.support.builders.settings import build_settings
 from tests.support.system.threadless_loop import loop_time, threadless

@@ -4,8 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from managers.jobs.gpu.memory_ledger import COOLDOWN_S, GIB, GpuGrant, GpuLedger, estimate_training_bytes
+from managers.jobs.gpu.memory_ledger import COOLDOWN_S, GpuGrant, GpuLedger, estimate_training_bytes
 from managers.machine.gpu_probe import Gpu
+from ringrift_core.units import GIB
 from tests.support.builders.cluster_state import training
 
 NOW = 1000.0

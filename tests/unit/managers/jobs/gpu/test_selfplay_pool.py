@@ -10,7 +10,7 @@ import pytest
 
 from managers.deciders.scheduling.job_resources import GPU_WAIT_S
 from managers.jobs.gpu.allocator import GpuAllocator
-from managers.jobs.gpu.memory_ledger import BATCHES_BYTES, COOLDOWN_S, GAMES_BYTES_MIN, GIB, estimate_training_bytes
+from managers.jobs.gpu.memory_ledger import BATCHES_BYTES, COOLDOWN_S, GAMES_BYTES_MIN, estimate_training_bytes
 from managers.jobs.gpu.selfplay_pool import REPORT_EVERY_S, TURN_S, SelfplayGpuPool
 from managers.jobs.progress_summary import format_progress
 from managers.jobs.spec_builder import GPU_PACK_S
@@ -18,6 +18,7 @@ from managers.machine.gpu_probe import Gpu
 from managers.state.commands import Assign, Enqueue
 from managers.state.ports import ExitCause, JobExit, JobUsage, LaunchError, LaunchRequest
 from managers.state.records.jobs import JobStatus
+from ringrift_core.units import GIB
 from tests.fake_gpu.cost_model import process_bytes
 from tests.support.builders.cluster_state import A, StateBuilder, selfplay, training
 from tests.support.system.threadless_loop import threadless

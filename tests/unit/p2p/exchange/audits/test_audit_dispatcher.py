@@ -4,7 +4,7 @@ import asyncio
 
 from managers.deciders.audit.schedule import AuditResult
 from ringrift_core.audit.cheat_detection import AuditCounts
-from ringrift_core.selfplay.reader_messages import ShardCheckResponse
+from ringrift_core.audit.reader_messages import ShardCheckResponse
 from tests.support.builders.cluster_state import START, selfplay, training
 from tests.support.nodes.exchange_node import INVITED, RENTED, RENTED_2, fake_shard, refusal
 

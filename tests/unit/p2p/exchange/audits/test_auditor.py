@@ -10,7 +10,7 @@ from managers.deciders.audit.schedule import CONFIRMATION_S, AuditRequest, Audit
 from p2p.exchange.audits import auditor
 from p2p.exchange.audits.auditor import AUDIT_S
 from ringrift_core.audit.cheat_detection import AuditCounts
-from ringrift_core.selfplay.reader_messages import ShardCheckResponse
+from ringrift_core.audit.reader_messages import ShardCheckResponse
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, selfplay
 from tests.support.nodes.exchange_node import RENTED, fake_shard
 

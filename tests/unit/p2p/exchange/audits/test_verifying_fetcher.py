@@ -9,7 +9,7 @@ from p2p.exchange.audits import verifying_fetcher
 from p2p.exchange.audits.verifying_fetcher import INVALID_BLOCK_S, SEARCH_BURST_S, SILENT_BLOCK_S, VerifyingShardFetcher
 from p2p.exchange.transfer.parallel_download import FetchError
 from ringrift_core.audit.cheat_detection import AuditCounts
-from ringrift_core.selfplay.reader_messages import ShardCheckResponse
+from ringrift_core.audit.reader_messages import ShardCheckResponse
 from tests.support.builders.cluster_state import GAME, START, selfplay
 from tests.support.nodes.exchange_node import INVITED, INVITED_2, digests, fake_shard
 

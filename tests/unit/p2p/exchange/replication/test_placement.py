@@ -6,7 +6,6 @@ import pytest
 
 from managers.files.file_ref import FileRef
 from p2p.exchange.replication.placement import (
-    DAY_S,
     LiveNodes,
     choose_copy_targets,
     choose_replica_nodes,
@@ -15,6 +14,7 @@ from p2p.exchange.replication.placement import (
     missing_assigned_shards,
     superseded_shards,
 )
+from ringrift_core.units import DAY_S
 from tests.support.nodes.exchange_node import fake_file, fake_shard
 
 NODES = frozenset("abcdefgh")

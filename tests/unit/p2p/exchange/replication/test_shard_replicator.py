@@ -7,8 +7,8 @@ from p2p.exchange.audits.verifying_fetcher import INVALID_BLOCK_S
 from p2p.exchange.manifests import compute_root_digest
 from p2p.exchange.replication import shard_replicator
 from p2p.exchange.replication.shard_replicator import SOON_S
+from ringrift_core.audit.reader_messages import ShardCheckResponse
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.reader_messages import ShardCheckResponse
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, START, A, selfplay
 from tests.support.nodes.exchange_node import INVITED, RENTED, RENTED_2, SHARD_BYTES, digests, fake_shard
 

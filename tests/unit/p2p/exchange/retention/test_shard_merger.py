@@ -6,8 +6,8 @@ import pytest
 
 from managers.state.commands import Cancel
 from p2p.exchange.retention import shard_merger
+from ringrift_core.audit.reader_messages import ShardCheckResponse
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.reader_messages import ShardCheckResponse
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, training
 from tests.support.nodes.exchange_node import digests, fake_shard
 

@@ -6,10 +6,10 @@ import pytest
 
 from managers.events.catalog import BudgetThresholdReached, RentalEnded, RentalStarted
 from managers.rental.ledger import BudgetAllowance, GameUsage, Ledger, RentalEndCause
-from managers.report.text_format import DAY_S
 from managers.state.cluster_state import ClusterState
 from p2p.node.monitoring.rental_announcer import RentalAnnouncer
 from ringrift_core.config.rental_section import RentalPlan
+from ringrift_core.units import DAY_S
 from tests.support.builders.settings import build_settings
 from tests.support.builders.statuses import NOW, status
 from tests.support.system.threadless_loop import threadless

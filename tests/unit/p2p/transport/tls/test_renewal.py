@@ -15,7 +15,7 @@ from managers.state.commands import InitClusterId
 from p2p.api.auth_middleware import authenticate_token
 from p2p.api.port_security import load_listener_security
 from p2p.auth.access_tokens import make_view_token
-from p2p.auth.expiry_warnings import DAY_S, check_token_expiry
+from p2p.auth.expiry_warnings import check_token_expiry
 from p2p.auth.secret_reloader import STALLED_S, SecretReloader
 from p2p.doctor.node_checks import check_tls
 from p2p.doctor.node_probes import probe_host_and_tls
@@ -27,6 +27,7 @@ from p2p.transport.tls.key_pins import SERVER_NAME, unverified_tls_context
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
+from ringrift_core.units import DAY_S
 from tests.support.builders.cluster_state import StateBuilder
 from tests.support.system.certificates import IssuedCertificate, mount_secret
 

@@ -6,13 +6,13 @@ from types import SimpleNamespace
 
 import pytest
 
+from ringrift_core.audit import reader
 from ringrift_core.audit.cheat_detection import LAST_SAMPLES, AuditCounts
+from ringrift_core.audit.reader import audit_shard, handle_request
+from ringrift_core.audit.reader_messages import ShardCheckRequest, ShardCheckResponse
 from ringrift_core.errors import StorageError
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
-from ringrift_core.selfplay import reader
 from ringrift_core.selfplay.game_loop import SelfplaySettings
-from ringrift_core.selfplay.reader import audit_shard, handle_request
-from ringrift_core.selfplay.reader_messages import ShardCheckRequest, ShardCheckResponse
 from ringrift_core.selfplay.shard_io import read_manifest
 from ringrift_core.selfplay.shard_manifest import ShardPlayer
 from ringrift_core.storage import UnreadableError

@@ -11,8 +11,8 @@ from time import monotonic
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.play import recorded_game
-from ringrift_core.play.schemas import GameKind, SeatInfo
+from ringrift_core.records import recorded_game
+from ringrift_core.records.seat_info import GameKind, SeatInfo
 from ringrift_core.search.batched_search import RootSummary
 
 WRITE_INTERVAL_S = 1.0  # shortest interval between writes of the live game

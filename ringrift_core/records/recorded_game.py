@@ -16,10 +16,10 @@ import orjson
 from pydantic import Field, ValidationError, model_validator
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.result_files import FrozenRecordBase, GameName
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.play.schemas import GameKind, SeatInfo
+from ringrift_core.records.result_files import FrozenRecordBase, GameName
+from ringrift_core.records.seat_info import GameKind, SeatInfo
 from ringrift_core.storage import TEMP_PREFIX, make_folder, read_bounded
 
 SUFFIX = ".json.gz"

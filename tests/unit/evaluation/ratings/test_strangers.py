@@ -5,10 +5,10 @@ import hashlib
 import numpy as np
 import pytest
 
+from ringrift_core.evaluation.ratings.strangers import find_bundled_strength, list_strangers
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.players.factory import load_named_checkpoint
 from ringrift_core.players.names import EXPERT_V2, NEWEST_EXPERT, OUTSIDER, outsider_net_path
-from ringrift_core.players.strangers import find_bundled_strength, list_strangers
 
 
 @pytest.mark.parametrize("key", CONFIG_KEYS, ids=str)

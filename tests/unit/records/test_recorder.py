@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from ringrift_core.errors import StorageError
-from ringrift_core.play.recorded_game import SUFFIX, game_file_path, prune_oldest_games, read_game, write_game
-from ringrift_core.play.recorder import GameRecorder
-from ringrift_core.play.schemas import SeatInfo
+from ringrift_core.records.recorded_game import SUFFIX, game_file_path, prune_oldest_games, read_game, write_game
+from ringrift_core.records.recorder import GameRecorder
+from ringrift_core.records.seat_info import SeatInfo
 from ringrift_core.search.batched_search import RootSummary
 from ringrift_core.storage import TEMP_PREFIX
 

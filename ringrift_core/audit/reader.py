@@ -1,4 +1,4 @@
-"""`python -m ringrift_core.selfplay.reader` reads shards for a node, which loads no numerical code.
+"""`python -m ringrift_core.audit.reader` reads shards for a node, which loads no numerical code.
 
 Each input line is a `ShardCheckRequest`, each output line its `ShardCheckResponse`. It exits when its input closes.
 """
@@ -13,12 +13,12 @@ import numba
 import numpy as np
 
 from ringrift_core.audit.cheat_detection import LAST_SAMPLES, AuditCounts, CheatingTest
+from ringrift_core.audit.reader_messages import ShardCheckRequest, ShardCheckResponse
 from ringrift_core.audit.repeated_searches import audit_by_repeat_search, count_auditable_samples
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.kernel_cache import KernelSet, ensure_compiled
 from ringrift_core.players.factory import NamedEvaluator, load_evaluator
-from ringrift_core.selfplay.reader_messages import ShardCheckRequest, ShardCheckResponse
 from ringrift_core.selfplay.shard_arrays import IntArray
 from ringrift_core.selfplay.shard_check import check_shard
 from ringrift_core.selfplay.shard_io import read_shard
