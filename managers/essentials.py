@@ -8,7 +8,7 @@ whether a ledger is recent enough.
 from collections.abc import Collection
 from dataclasses import dataclass
 
-from managers.deciders.audit.valid_ratings import with_valid_ratings
+from managers.audit.valid_ratings import with_valid_ratings
 from managers.deciders.learning.rating_scheduler import choose_links
 from managers.rental.ledger import Ledger
 from managers.state.cluster_state import ClusterState

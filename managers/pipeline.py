@@ -16,11 +16,10 @@ from functools import partial
 from types import TracebackType
 from typing import Self
 
-from managers.audit.gauntlet_verifier import GauntletVerifier
+from managers.audit.valid_ratings import with_valid_ratings
 from managers.cluster.download_reports import ChampionInstallReports
 from managers.cluster.learning_watchdog import LearningWatchdog, LearningWatchdogInputs
 from managers.cluster.self_description import build_join_command
-from managers.deciders.audit.valid_ratings import with_valid_ratings
 from managers.deciders.decider_set import DeciderSet
 from managers.deciders.decision import Decision, wait_condition
 from managers.deciders.learning.promotion_controller import PromotionController
@@ -42,6 +41,7 @@ from managers.learning_loop import PASS_S, Decide, LearningLoop
 from managers.local_node import LocalNode
 from managers.machine.gpu_probe import create_gpu_probe
 from managers.machine.resource_monitor import ResourceMonitor, ResourceSnapshot
+from managers.promotion.gauntlet_verifier import GauntletVerifier
 from managers.promotion.manual_promotion import ManualPromotion
 from managers.promotion.manual_rollback import ManualRollback
 from managers.promotion.net_importer import NetImporter

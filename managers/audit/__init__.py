@@ -1,4 +1,4 @@
-"""Checks what untrusted machines report: their gauntlets, shards and trained nets.
+"""The rules for untrusted machines: which jobs they may run, who audits whom, and which results count. Pure.
 
-The pure rules of trust are in deciders/audit. Open first: gauntlet_verifier.py.
+managers/promotion/gauntlet_verifier.py and p2p/exchange/audits carry them out. Open first: trust.py.
 """

@@ -8,11 +8,11 @@ replicated state says who the members are.
 import math
 from collections.abc import Mapping
 
-from managers.audit.unreliable_members import UnreliableMemberTracker
 from managers.cluster.contacts import ContactTracker, GossipView, champions_digest
 from managers.cluster.heartbeat_table import HeartbeatTable, NodeReport, NodesSnapshot
 from managers.cluster.leader_summary import LeaderSummary, build_summary
 from managers.cluster.stalled_jobs import StalledJobReaper
+from managers.cluster.unreliable_members import UnreliableMemberTracker
 from managers.deciders.decision import Decision
 from managers.deciders.scheduling.gauntlet_parts import PendingChunks
 from managers.deciders.scheduling.job_reaper import expire_silent_leases

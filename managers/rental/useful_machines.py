@@ -8,10 +8,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from math import ceil
 
+from managers.audit.trust import TrustPolicy
 from managers.cluster.backlogs import TRAINED_S
 from managers.cluster.gpu_efficiency import START_S
 from managers.cluster.usage_records import GpuEfficiency, WasteCause
-from managers.deciders.audit.trust import TrustPolicy
 from managers.deciders.decision import failure_streak
 from managers.deciders.learning.recipe import current_plan
 from managers.jobs.game_counts import COUNTS_PER_S_MAX

@@ -5,10 +5,10 @@ from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import takewhile
 
+from managers.audit.valid_ratings import with_valid_ratings
 from managers.cluster.backlogs import FIRST_GAME_S
 from managers.cluster.heartbeat_table import NodeReport
 from managers.cluster.usage_records import GpuEfficiency
-from managers.deciders.audit.valid_ratings import with_valid_ratings
 from managers.deciders.decision import failure_streak
 from managers.deciders.learning.measured_gains import find_gains, find_stall_time
 from managers.deciders.scheduling.job_resources import uses_gpu

@@ -9,12 +9,12 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from itertools import islice
 
+from managers.audit.valid_ratings import with_valid_ratings
 from managers.cluster.download_reports import NO_REPORTS, ChampionInstallReports
 from managers.cluster.hardware_reports import OWN_VERSIONS, NodeVersions
 from managers.cluster.heartbeat_table import EMPTY_SNAPSHOT, NodesSnapshot
 from managers.cluster.self_description import build_gpu_reports
 from managers.cluster.usage_records import GpuEfficiency
-from managers.deciders.audit.valid_ratings import with_valid_ratings
 from managers.deciders.learning.game_samples import count_samples
 from managers.deciders.learning.measured_gains import find_gains, judge_champion
 from managers.deciders.learning.starting_net import bundled_net_wait

@@ -12,8 +12,8 @@ from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
 
+from managers.audit.valid_ratings import with_valid_ratings
 from managers.cluster.usage_records import WasteCause
-from managers.deciders.audit.valid_ratings import with_valid_ratings
 from managers.rental.ledger import Ledger, RentalPhase
 from managers.rental.ledger_updates import estimate_current_costs
 from managers.report.diagnostics.advice import MEMBER_ROW, count_advice_kinds

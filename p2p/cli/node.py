@@ -16,11 +16,11 @@ from p2p.cli.node_commands.learning_curves import curves
 from p2p.cli.node_commands.models import models
 from p2p.cli.node_commands.nodes import nodes
 from p2p.cli.node_commands.notify import notify
-from p2p.cli.node_commands.rent import rent
 from p2p.cli.node_commands.status import probe, status
 from p2p.cli.node_commands.tokens import tokens
 from p2p.cli.node_commands.up import up
 from p2p.cli.node_commands.voters import voters
+from p2p.cli.rental.rent import rent
 from p2p.cli.shared_options import (
     GameListOption,
     NodeConfOption,

@@ -69,7 +69,7 @@ def probe_data_folder(root: Path, *, held: bool) -> DataFolderFacts:
 
     If `held` is true, another process is using the folder, so its log is not read.
     """
-    from managers.deciders.audit import implausible_records as checks  # noqa: PLC0415
+    from managers.audit import implausible_records as checks  # noqa: PLC0415
     from managers.machine.node_folder import NodeFolder  # noqa: PLC0415 - takes seconds to load
     from p2p.membership.repair.stored_state import read_stopped_node_state  # noqa: PLC0415
     from ringrift_core.errors import StorageError  # noqa: PLC0415

@@ -4,8 +4,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Collection, Iterable
 
-from managers.audit.shard_acceptance import BUILT_IN_PLAYERS, SelfplayJobMatcher
-from managers.deciders.audit.trust import node_that_trained_net
+from managers.audit.trust import node_that_trained_net
 from managers.deciders.sync_strategy import choose_net_strategy
 from managers.files.file_ref import FileRef
 from managers.files.shard_table import ShardTable
@@ -14,6 +13,7 @@ from managers.state.cluster_state import ClusterState, is_large_cluster
 from managers.state.records.members import LEADER
 from p2p.exchange.audits.audit_policy import AuditPolicy
 from p2p.exchange.audits.blocklist import GuestGameBlocklist
+from p2p.exchange.audits.shard_acceptance import BUILT_IN_PLAYERS, SelfplayJobMatcher
 from p2p.exchange.file_catalogue import FileCatalogue
 from p2p.exchange.peer_manifests import PeerManifestCache
 from p2p.exchange.replication.placement import LiveNodes

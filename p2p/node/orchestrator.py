@@ -16,7 +16,7 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from functools import partial
 
-from managers.deciders.audit.trust import is_trusted_net
+from managers.audit.trust import is_trusted_net
 from managers.events.event_router import EventRouter
 from managers.jobs.fork_server.client import create_fork_client
 from managers.jobs.local.launcher import LocalLauncher, WatchdogAndLogSettings, job_command
@@ -70,10 +70,10 @@ from p2p.node.settings_conflicts import SettingsConflictMonitor
 from p2p.node.settings_sync import SettingsSync
 from p2p.node.voter_health import VoterHealthMonitor
 from p2p.node.voter_reconciler import VoterReconciler
+from p2p.rental.network.tunnels import SshTunnels
 from p2p.rental.orphan_shutdown import orphan_watchdog_services
 from p2p.rental.providers.api_keys import read_api_keys
 from p2p.rental.service import RentalService
-from p2p.rental.tunnels import SshTunnels
 from p2p.transport.tls.key_pins import KeyPin
 from p2p.transport.tls.pin_file import load_pins, save_pins
 from ringrift_core.config.environment import copy_environment

@@ -8,8 +8,8 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from managers.audit.schedule import OWN_DUTY
 from managers.audit.time_budget import DUTY
-from managers.deciders.audit.schedule import OWN_DUTY
 from managers.deciders.learning.traffic_budgets import LEADER_BYTES_S, PLAYER_BYTES_S
 from managers.rental.auto_scaling import AutoScaler
 from managers.rental.cost_report import CostReport, JoinRoute

@@ -47,15 +47,15 @@ from managers.state.records.members import RENTER, RoleLease
 from p2p.auth.token_credentials import SecretToken
 from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
 from p2p.membership.member_admin import MemberAdmin
-from p2p.rental.cluster_access import ORDER_S, LiveClusterAdapter
 from p2p.rental.launch_spec import build_launch_spec
 from p2p.rental.ledger_file import LedgerFile
+from p2p.rental.network.cluster_access import ORDER_S, LiveClusterAdapter
+from p2p.rental.network.tunnels import SshTunnels
 from p2p.rental.proof.check_calls import MachineCheckRunner, request_machine_check
 from p2p.rental.providers.provider_factory import URLS, open_provider_client
 from p2p.rental.renter import Renter, poll_interval_s
 from p2p.rental.source_package import SourcePackage, build_source_package, compile_ptx_files
 from p2p.rental.traffic_poller import TrafficPoller
-from p2p.rental.tunnels import SshTunnels
 from p2p.transport.client.signed_calls import CallError
 from ringrift_core.config.environment import copy_environment
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings

@@ -14,7 +14,7 @@ import aiohttp
 from pydantic import ValidationError
 from yarl import URL
 
-from managers.deciders.audit.valid_ratings import with_valid_ratings
+from managers.audit.valid_ratings import with_valid_ratings
 from managers.files.data_folders import is_backup, resolve_data_dir
 from managers.machine.node_folder import NodeFolder
 from managers.serving.champion_ratings import recent_champion_ratings

@@ -9,7 +9,7 @@ from managers.rental.provider import SSH_PORT
 from p2p.api.routes import ROUTES
 from p2p.auth.node_key import load_or_create_key
 from p2p.rental.launch_spec import TUNNEL_ADDRESS
-from p2p.rental.tunnels import CLIENT_KEY_PURPOSE, _export_key
+from p2p.rental.network.tunnels import CLIENT_KEY_PURPOSE, _export_key
 from tests.soak.harness.laptop import LAPTOP, LAPTOP_ADDRESS, MAPPED_PORTS, LaptopNetwork, TunnelledMachines
 from tests.soak.servers import HOSTS, hosts, require_hosts
 from tests.support.system.certificates import write_certificate

@@ -19,7 +19,7 @@ from math import inf
 from pathlib import Path
 from time import process_time
 
-from managers.deciders.audit.valid_ratings import with_valid_ratings
+from managers.audit.valid_ratings import with_valid_ratings
 from managers.deciders.learning.measured_gains import find_gains
 from managers.rental import auto_scaling
 from managers.rental.ledger import Ledger, RentalEndCause

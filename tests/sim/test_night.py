@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from managers.deciders.audit import trust
+from managers.audit import trust
 from managers.deciders.decision import Decision
 from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from managers.rental import view_builder

@@ -22,8 +22,8 @@ from managers.machine.node_folder import NodeFolder
 from managers.rental.ledger import RentalEndCause
 from managers.rental.ledger_storage import read_ledger
 from p2p.auth.node_key import NodeKey
+from p2p.rental.network.tunnels import SshTunnels
 from p2p.rental.source_package import build_source_package
-from p2p.rental.tunnels import SshTunnels
 from p2p.transport.client.unix_socket import request_json
 from ringrift_core.config.environment import copy_environment
 from tests.soak.harness.laptop import LAPTOP, LaptopNetwork, TunnelledMachines

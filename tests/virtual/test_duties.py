@@ -17,7 +17,7 @@ import aiohttp
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from managers.audit import gauntlet_verifier
+from managers.promotion import gauntlet_verifier
 from managers.rental.actions import DESTROY_S
 from managers.rental.cost_report import BudgetChangeRequest
 from managers.rental.provider import ListedMachine, MachineStatus, ProviderError

@@ -9,8 +9,8 @@ import pytest
 from managers.rental.cost_report import BudgetChangeRequest
 from managers.rental.ledger import RentalEndCause, RentalPhase
 from managers.state.printable_line import one_line
+from p2p.cli.rental.foreground_rental import accompany_rental, accompany_trial
 from p2p.node.display import NullDisplay
-from p2p.node.foreground_rental import accompany_rental, accompany_trial
 from tests.support.virtual.rental import API_KEY, open_market
 
 SETTINGS = ("rental.proof_seconds=4", "rental.lag_seconds=4", "rental.check_seconds=2")
@@ -82,7 +82,7 @@ def test_ctrl_c_waits_for_the_handover_unless_it_is_pressed_again(cluster, owner
         drained_nodes.add(node)
         return False
 
-    cluster.patch.setattr("p2p.rental.cluster_access.LiveClusterAdapter.drain", drain_forever)
+    cluster.patch.setattr("p2p.rental.network.cluster_access.LiveClusterAdapter.drain", drain_forever)
     guest = owner.join_machine()
     cluster.send_signal("a", signal.SIGINT)
     time.sleep(10)

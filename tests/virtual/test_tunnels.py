@@ -11,8 +11,8 @@ from managers.rental.ledger import RentalPhase
 from managers.rental.provider import SSH_PORT
 from managers.state.records.members import LEADER
 from p2p.auth.node_key import NodeKey
+from p2p.rental.network.tunnels import SshTunnels
 from p2p.rental.proof.trial_report import format_trial_report
-from p2p.rental.tunnels import SshTunnels
 from tests.sim.cluster.learning_curves import LearningCurve
 from tests.support.virtual.night import OWNER, RentedNight
 

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from itertools import takewhile
 from typing import NamedTuple
 
-from managers.deciders.learning.net_history_cache import cache_until_nets_change
 from managers.state.cluster_state import ClusterState
+from managers.state.net_history_cache import cache_until_nets_change
 from managers.state.records.adopted_nets import is_bundled_net
 from managers.state.records.learners import Learner, NetRecord, NetStatus
 from ringrift_core.training.stages import BUNDLED_DRAWS

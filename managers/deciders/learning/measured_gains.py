@@ -9,7 +9,7 @@ from math import inf
 
 from managers.deciders.learning.game_samples import count_run_draws
 from managers.deciders.learning.growth import DRAWS_TO_REACH, next_size
-from managers.deciders.learning.net_history_cache import cache_until_nets_change
+from managers.state.net_history_cache import cache_until_nets_change
 from managers.state.records.adopted_nets import list_reigns_since_adoption
 from managers.state.records.learners import Learner, NetRecord, NetStatus, Reign
 from managers.state.records.rating_lookups import find_start_strength, list_strengths, list_surviving_reigns

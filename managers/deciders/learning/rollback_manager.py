@@ -10,8 +10,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import asdict
 from datetime import UTC, datetime
 
-from managers.deciders.audit.canary_games import GetWithdrawn, exclude_guest_games, leave_one_guest_out
-from managers.deciders.audit.trust import TrustPolicy
+from managers.audit.canary_games import GetWithdrawn, exclude_guest_games, leave_one_guest_out
+from managers.audit.trust import TrustPolicy
 from managers.deciders.decision import Decision, wait_condition
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import RollBack, SuspendAutoRollbacks

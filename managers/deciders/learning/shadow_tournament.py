@@ -6,7 +6,7 @@ one does not wait for them. When the results of a guest are withdrawn, the champ
 plays the first batch again.
 """
 
-from managers.deciders.audit.canary_games import GetWithdrawn
+from managers.audit.canary_games import GetWithdrawn
 from managers.deciders.decision import Decision, backoff_condition, wait_condition
 from managers.deciders.learning.evaluation_budget import canary_interval_s
 from managers.state.cluster_state import ClusterState

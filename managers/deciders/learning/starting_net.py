@@ -8,7 +8,7 @@ players. Such a net passes its gauntlet long before one that begins with games o
 
 from collections.abc import Collection, Iterator, Mapping
 
-from managers.deciders.audit.valid_ratings import with_valid_ratings
+from managers.audit.valid_ratings import with_valid_ratings
 from managers.deciders.decision import wait_condition
 from managers.deciders.learning.growth import can_serve
 from managers.runtime.condition import Condition, ConditionType

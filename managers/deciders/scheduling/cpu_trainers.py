@@ -6,7 +6,7 @@ it must neither be short of cores nor wait behind a match.
 
 from collections.abc import Iterator
 
-from managers.deciders.audit.trust import TrustPolicy
+from managers.audit.trust import TrustPolicy
 from managers.state.cluster_state import ClusterState
 from managers.state.records.members import Member
 from ringrift_core.config.schema import Settings

@@ -6,7 +6,7 @@ and plays the missing ones itself. So a part is tried only once, and is cancelle
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from managers.deciders.audit.trust import TrustPolicy
+from managers.audit.trust import TrustPolicy
 from managers.deciders.decision import Decision, backoff_condition
 from managers.deciders.scheduling.cpu_trainers import find_dedicated_trainers
 from managers.deciders.scheduling.gauntlet_parts import PendingChunk, find_gauntlet_part_jobs, part_chunk

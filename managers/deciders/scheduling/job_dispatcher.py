@@ -21,7 +21,7 @@ from dataclasses import dataclass, field
 from itertools import islice, takewhile
 from types import MappingProxyType
 
-from managers.deciders.audit.trust import TrustPolicy
+from managers.audit.trust import TrustPolicy
 from managers.deciders.decision import Decision, describe_retry, wait_condition
 from managers.deciders.scheduling.child_jobs import rank_nodes_for_child_job
 from managers.deciders.scheduling.cpu_trainers import find_dedicated_trainers

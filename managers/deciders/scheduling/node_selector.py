@@ -12,7 +12,7 @@ from itertools import islice
 from statistics import median
 from types import MappingProxyType
 
-from managers.deciders.audit.trust import TRUST_SETTINGS, TrustPolicy, node_that_trained_net
+from managers.audit.trust import TRUST_SETTINGS, TrustPolicy, node_that_trained_net
 from managers.deciders.scheduling.job_resources import uses_gpu
 from managers.state.cluster_state import ClusterState
 from managers.state.field_bounds import sum_plausible_counts

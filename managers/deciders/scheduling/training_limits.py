@@ -3,7 +3,7 @@
 from collections.abc import Collection
 from math import ceil
 
-from managers.deciders.audit.trust import TrustPolicy
+from managers.audit.trust import TrustPolicy
 from managers.deciders.learning.traffic_budgets import affordable_helpers, min_new_net_interval_s
 from managers.deciders.scheduling.cpu_trainers import count_training_cores
 from managers.deciders.scheduling.job_resources import job_devices_max

@@ -8,7 +8,7 @@ from functools import partial
 from math import floor
 from statistics import fmean
 
-from managers.deciders.audit.trust import TrustPolicy
+from managers.audit.trust import TrustPolicy
 from managers.deciders.decision import Decision
 from managers.deciders.scheduling.training_limits import GUEST_GPUS_MAX
 from managers.state.cluster_state import ClusterState

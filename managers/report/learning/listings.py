@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from itertools import zip_longest
 
-from managers.deciders.audit.valid_ratings import with_valid_ratings
+from managers.audit.valid_ratings import with_valid_ratings
 from managers.promotion.net_resolver import KnownNet, match_nets, net_role
 from managers.promotion.net_versions import NetVersionResolver
 from managers.report.learning.records import ChampionPeriodRow, EloRow, ModelRow

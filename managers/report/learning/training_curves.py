@@ -1,6 +1,6 @@
 """LearningCurves: a game's training runs over samples, time and cost."""
 
-from managers.deciders.audit.valid_ratings import with_valid_ratings
+from managers.audit.valid_ratings import with_valid_ratings
 from managers.rental.spending_history import SpendingHistory
 from managers.state.cluster_state import ClusterState
 from managers.state.records.base import StateRecord

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from managers.deciders.audit.valid_ratings import with_valid_ratings
+from managers.audit.valid_ratings import with_valid_ratings
 from managers.deciders.learning.limits import CANDIDATES_STUCK
 from managers.rental.cluster_view import GameProgress
 from managers.rental.ledger import RentalEndCause

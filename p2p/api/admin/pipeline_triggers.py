@@ -11,7 +11,7 @@ from collections.abc import Sequence
 
 from aiohttp import web
 
-from managers.deciders.audit.trust import TrustPolicy
+from managers.audit.trust import TrustPolicy
 from managers.deciders.scheduling.free_capacity import usable_gpus
 from managers.deciders.scheduling.node_selector import NodeSelector, RankedNode
 from managers.deciders.scheduling.queue_populator import SELFPLAY_PRIORITY

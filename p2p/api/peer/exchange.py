@@ -2,7 +2,7 @@
 
 from aiohttp import web
 
-from managers.deciders.audit.schedule import AuditRequest
+from managers.audit.schedule import AuditRequest
 from managers.files.file_ref import FileRef
 from p2p.api.auth_middleware import SENDER
 from p2p.exchange.audits.shard_source import ARCHIVE_FULL_DETAIL, LISTED_MAX, ShardListing
@@ -21,7 +21,6 @@ TIME_MAX = 10**12  # the largest unix time that a query may name
 
 def guest_audit_handlers(exchange: PeerFileExchange) -> Handlers:
     """Return the handlers through which nodes list, collect and audit the shards of guests."""
-
 
     async def shards(request: web.Request) -> web.Response:
         after = parse_int_param(request, "after", 0, TIME_MAX)

@@ -1,7 +1,7 @@
 """The routes that nodes call on each other."""
 
+from managers.audit.schedule import AuditRequest, AuditResult
 from managers.cluster.heartbeat_table import NodeReport
-from managers.deciders.audit.schedule import AuditRequest, AuditResult
 from managers.files.file_ref import FileRef
 from managers.jobs.log_tails import UPLOAD_BYTES_MAX, LogTailUpload
 from managers.rental.deadlines import MachineDeadline

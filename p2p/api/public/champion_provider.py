@@ -4,7 +4,7 @@ import asyncio
 
 from aiohttp import web
 
-from managers.deciders.audit.valid_ratings import with_valid_ratings
+from managers.audit.valid_ratings import with_valid_ratings
 from managers.serving.champion_ratings import build_player_rating
 from managers.serving.move_workers import ChampionCheckpoint, MoveWorkerPool
 from p2p.api.node_facade import NodeFacade

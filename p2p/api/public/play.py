@@ -11,7 +11,7 @@ from functools import partial
 import orjson
 from aiohttp import web
 
-from managers.deciders.audit.valid_ratings import with_valid_ratings
+from managers.audit.valid_ratings import with_valid_ratings
 from managers.promotion.net_resolver import bundled_net_name, list_known_nets
 from managers.report.learning.listings import list_model_rows
 from managers.report.learning.records import ModelRow

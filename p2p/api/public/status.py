@@ -15,8 +15,8 @@ from dataclasses import dataclass
 from aiohttp import web
 from pydantic import ValidationError
 
+from managers.audit.valid_ratings import with_valid_ratings
 from managers.cluster.forwarded_conditions import OBSERVED_TYPES
-from managers.deciders.audit.valid_ratings import with_valid_ratings
 from managers.rental.ledger import Ledger
 from managers.report.cluster_status import build_node_rows
 from managers.report.diagnostics.advice import MEMBER_ROW, build_advice

@@ -13,7 +13,7 @@ def publish(
     data_dir: Annotated[Path, typer.Option(help="Data folder of a running or stopped node, or a backup.")] = Path(),
 ) -> None:
     """Write the champions, their ratings and a model card into a folder, for `serve --follow` or a model hub."""
-    from managers.deciders.audit.valid_ratings import with_valid_ratings
+    from managers.audit.valid_ratings import with_valid_ratings
     from managers.machine.node_folder import NodeFolder
     from managers.serving.champion_ratings import build_player_rating
     from p2p.cli.stored_node import peek_stored_state

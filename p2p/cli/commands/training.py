@@ -132,7 +132,7 @@ def curve(
 
 
 def _apply_cluster_ratings(data_dir: Path, curve: "LearningCurve") -> "LearningCurve":
-    from managers.deciders.audit.valid_ratings import with_valid_ratings
+    from managers.audit.valid_ratings import with_valid_ratings
     from managers.machine.node_folder import NodeFolder
     from p2p.cli.stored_node import peek_stored_state
     from ringrift_core.evaluation.ratings.learning_curve import move_to_ladder

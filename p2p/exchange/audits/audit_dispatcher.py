@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import numpy as np
 from pydantic import ValidationError
 
-from managers.deciders.audit.schedule import AuditAssignment, AuditResult, AuditSchedule
+from managers.audit.schedule import AuditAssignment, AuditResult, AuditSchedule
 from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.duties import DutySpec
 from managers.runtime.every import every

@@ -4,7 +4,7 @@ Players, trainers and voters must agree on this, so all take withdrawals and `jo
 state.
 """
 
-from managers.deciders.audit.trust import TrustPolicy, is_guest_audited_later
+from managers.audit.trust import TrustPolicy, is_guest_audited_later
 from managers.local_node import LocalNode
 from p2p.exchange.audits.blocklist import GuestGameBlocklist
 

@@ -11,11 +11,11 @@ from math import ceil
 from pathlib import Path
 from time import monotonic
 
-from managers.audit.shard_acceptance import JOB_LAG_S, SHARD_BYTES_MAX
-from managers.deciders.audit.schedule import AuditRequest, AuditResult
+from managers.audit.schedule import AuditRequest, AuditResult
 from managers.files.file_ref import FileRef
 from managers.files.shard_table import remove_shard
 from managers.jobs.gpu.allocator import cuda_visible_devices
+from p2p.exchange.audits.shard_acceptance import JOB_LAG_S, SHARD_BYTES_MAX
 from p2p.exchange.audits.shard_source import GuestShardSource
 from p2p.exchange.context import FileExchangeContext
 from p2p.exchange.shard_reader import RESPONSE_S, ShardReaderProcess

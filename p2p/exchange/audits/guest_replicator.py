@@ -9,13 +9,13 @@ import logging
 from collections.abc import Sequence
 from math import inf
 
-from managers.audit.shard_acceptance import is_auditable, replay_window_start
 from managers.files.file_ref import FileRef
 from managers.jobs.game_counts import GameCountReporter
 from managers.runtime.condition import ConditionType
 from managers.runtime.duties import DutySpec
 from managers.runtime.every import periodic_service
 from managers.state.records.learners import SelfplayCount
+from p2p.exchange.audits.shard_acceptance import is_auditable, replay_window_start
 from p2p.exchange.audits.shard_source import ARCHIVE_BYTES_S, ARCHIVE_FULL_DETAIL
 from p2p.exchange.context import RESPONSE_BYTES_MAX, FileExchangeContext, current_leader
 from p2p.exchange.replication.placement import LiveNodes

@@ -2,7 +2,7 @@
 
 from itertools import takewhile
 
-from managers.deciders.audit.trust import node_that_trained_net
+from managers.audit.trust import node_that_trained_net
 from managers.files.file_ref import FileKind, FileRef
 from managers.state.cluster_state import ClusterState
 from p2p.exchange.audits.guest_replicator import GuestReplicator

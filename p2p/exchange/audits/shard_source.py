@@ -13,9 +13,9 @@ from typing import Annotated
 
 from pydantic import Field, ValidationError
 
-from managers.audit.shard_acceptance import is_auditable, matches_advertised_ref, replay_window_start
 from managers.files.file_ref import BasePeerMessage, FileRef
 from managers.runtime.token_bucket import TokenBucket
+from p2p.exchange.audits.shard_acceptance import is_auditable, matches_advertised_ref, replay_window_start
 from p2p.exchange.context import FileExchangeContext
 from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.transport.client.signed_calls import CallError

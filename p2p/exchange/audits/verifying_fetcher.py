@@ -7,7 +7,7 @@ parts that were checked. A guest whose shard fails the check is logged and block
 
 Some games also get an audit search by the net that their player names. A guest that plays otherwise, or whose games do
 not replay, is withdrawn: its games are no longer used (blocklist.py), and the leader gives it no jobs
-(managers/audit/unreliable_members.py) until a person restores it.
+(managers/cluster/unreliable_members.py) until a person restores it.
 """
 
 import asyncio
@@ -17,12 +17,12 @@ from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
-from managers.audit.shard_acceptance import matches_advertised_ref
-from managers.deciders.audit.schedule import OWN_DUTY, SCREENED_GAMES
+from managers.audit.schedule import OWN_DUTY, SCREENED_GAMES
 from managers.files.file_ref import FileRef
 from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.token_bucket import TokenBucket
 from managers.state.records.learners import SelfplayCount
+from p2p.exchange.audits.shard_acceptance import matches_advertised_ref
 from p2p.exchange.context import FileExchangeContext
 from p2p.exchange.replication.placement import Holders
 from p2p.exchange.shard_reader import ShardReaderProcess

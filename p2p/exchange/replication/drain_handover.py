@@ -11,7 +11,7 @@ import asyncio
 import logging
 from collections.abc import Collection, Iterator
 
-from managers.deciders.audit.trust import TrustPolicy
+from managers.audit.trust import TrustPolicy
 from managers.files.file_ref import KINDS, FileRef
 from managers.files.scanned_folder import SCAN_S
 from managers.runtime.every import periodic_service

@@ -19,8 +19,8 @@ from dataclasses import dataclass, replace
 from itertools import chain
 from time import monotonic
 
+from managers.audit.trust import node_that_trained_net
 from managers.cluster.download_reports import PendingNetDownload
-from managers.deciders.audit.trust import node_that_trained_net
 from managers.deciders.learning.promotion_controller import newest_passed_net
 from managers.deciders.learning.traffic_budgets import should_install_champions
 from managers.essentials import essential_nets

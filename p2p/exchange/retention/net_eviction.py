@@ -6,7 +6,7 @@ Nets that the state does not know are never chosen, because a person may have pu
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from managers.deciders.audit.trust import node_that_trained_net
+from managers.audit.trust import node_that_trained_net
 from managers.deciders.learning.promotion_controller import passed_nets
 from managers.essentials import ANCHORS, retained_nets
 from managers.state.cluster_state import ClusterState

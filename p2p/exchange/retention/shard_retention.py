@@ -11,12 +11,12 @@ import shutil
 from collections.abc import Collection, Iterable, Mapping
 from types import MappingProxyType
 
-from managers.audit.shard_acceptance import replay_window_start
 from managers.files.file_ref import FileRef
 from managers.local_node import LocalNode
 from managers.runtime.condition import ConditionType
 from managers.runtime.duties import DutySpec
 from managers.runtime.every import periodic_service
+from p2p.exchange.audits.shard_acceptance import replay_window_start
 from p2p.exchange.context import FileExchangeContext
 from ringrift_core.training.replay_window.window_size import reachable_samples
 from ringrift_core.units import GB

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence, Set
 
-from managers.deciders.audit.implausible_records import find_implausible_records
+from managers.audit.implausible_records import find_implausible_records
 from managers.deciders.voter_policy import current_leader
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.cluster_state import ClusterState

@@ -33,10 +33,10 @@ from managers.runtime.service import Service
 from managers.runtime.unschedulable_reasons import INTENDED, infer_reason_code
 from managers.state.records.members import LEADER
 from p2p.node.monitoring.notification_sender import ClusterNotificationSender
-from p2p.node.monitoring.rental_announcer import RentalAnnouncer
 from p2p.node.orchestrator import Node
 from p2p.notify.notifier import Notifier
 from p2p.notify.schemas import SentNotificationLogs
+from p2p.rental.rental_announcer import RentalAnnouncer
 from ringrift_core.errors import RingriftError
 
 POLL_S = 1.0

@@ -35,8 +35,8 @@ from p2p.transport.server.json_io import json_response
 PATH = "/cluster/rental-check"
 CALL_S = 10.0
 BYTES_MAX = 16 << 10
-GPU_COMMAND = (sys.executable, "-P", "-m", "p2p.doctor.gpu.rental_check")
-JOBS_COMMAND = (sys.executable, "-P", "-m", "p2p.doctor.gpu.rental_jobs")
+GPU_COMMAND = (sys.executable, "-P", "-m", "p2p.cli.rental.rental_check")
+JOBS_COMMAND = (sys.executable, "-P", "-m", "p2p.cli.rental.rental_jobs")
 CHECK_S = 900.0  # a new machine compiles the rules first
 ALL_CHECKS_S = len(ProofStep) * CHECK_S
 IDLE_S = 300.0  # interval of the service's progress reports while nothing is requested

@@ -6,7 +6,7 @@ from unittest.mock import patch
 
 import pytest
 
-from managers.deciders.audit.schedule import INTERVAL_S, SCREENED_GAMES, AuditRequest
+from managers.audit.schedule import INTERVAL_S, SCREENED_GAMES, AuditRequest
 from managers.state.commands import Drain, TakeRole
 from managers.state.records.members import LEADER
 from managers.state.records.tasks import SelfplayTask

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from managers.audit.unreliable_members import UnreliableMemberTracker
+from managers.cluster.unreliable_members import UnreliableMemberTracker
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Drain
 from managers.state.records.tasks import SelfplayTask

@@ -9,7 +9,6 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from managers.audit.shard_acceptance import SelfplayJobMatcher
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.condition import ConditionRegistry
 from managers.runtime.duties import DutyRegistry
@@ -17,6 +16,7 @@ from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import ReportSelfplayCount
 from p2p.api.peer.distributed_training import checkpoint_copy_handlers
 from p2p.api.peer.exchange import chain_parent_handlers, guest_audit_handlers, shard_copy_handlers
+from p2p.exchange.audits.shard_acceptance import SelfplayJobMatcher
 from p2p.exchange.context import current_leader
 from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.transport.server.json_io import Handlers

@@ -8,9 +8,9 @@ from itertools import takewhile
 from math import inf
 from typing import TYPE_CHECKING
 
+from managers.audit import trust
 from managers.cluster.hardware_reports import OWN_VERSIONS
 from managers.cluster.heartbeat_table import NodeReport, ReportedRunningJob
-from managers.deciders.audit import trust
 from managers.deciders.scheduling.free_capacity import ReportedCapacity
 from managers.deciders.scheduling.job_resources import job_memory_bytes, jobs_per_gpu_max, uses_gpu
 from managers.jobs.game_counts import report_interval_s

@@ -12,8 +12,8 @@ from math import ceil
 from random import Random
 from typing import TYPE_CHECKING
 
-from managers.audit.shard_acceptance import replay_window_start
 from managers.state.records.tasks import TrainingTask
+from p2p.exchange.audits.shard_acceptance import replay_window_start
 from p2p.exchange.audits.shard_source import ARCHIVE_BYTES_S, ARCHIVE_FILE_BYTES
 from p2p.exchange.replication.placement import choose_copy_targets
 from p2p.exchange.retention.shard_retention import choose_guest_evictions, find_expired_shards

@@ -18,8 +18,8 @@ from functools import partial
 
 import numpy as np
 
-from managers.audit.unreliable_members import UnreliableMemberTracker
 from managers.cluster.contacts import ContactTracker, NoGossip
+from managers.cluster.unreliable_members import UnreliableMemberTracker
 from managers.deciders.decision import Decision
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.learning.promotion_controller import PromotionController

@@ -5,10 +5,10 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from managers.audit.gauntlet_verifier import VERIFYING
+from managers.audit.schedule import AuditAssignment, AuditResult, AuditSchedule
 from managers.audit.time_budget import new_verification_budget, verification_time_limit_s
-from managers.deciders.audit.schedule import AuditAssignment, AuditResult, AuditSchedule
 from managers.deciders.learning.promotion_controller import PromotionBlocker
+from managers.promotion.gauntlet_verifier import VERIFYING
 from managers.state.records.learners import Learner, NetRecord
 from managers.state.records.tasks import GauntletOutcome, GauntletTask
 from ringrift_core.audit import gauntlet

@@ -14,8 +14,7 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
-from managers.audit.shard_acceptance import HEURISTIC_V1_DIGEST
-from managers.deciders.audit.schedule import AuditSchedule
+from managers.audit.schedule import AuditSchedule
 from managers.files.file_ref import FileRef
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.condition import ConditionRegistry
@@ -25,6 +24,7 @@ from managers.state.commands import ReportSelfplayCount, TakeRole
 from managers.state.records.learners import SelfplayCount
 from managers.state.records.members import LEADER
 from p2p.exchange.audits import audit_dispatcher
+from p2p.exchange.audits.shard_acceptance import HEURISTIC_V1_DIGEST
 from p2p.exchange.context import current_leader
 from p2p.exchange.manifests import NET_CHUNK_BYTES, ChunkDigestList, ManifestPage, compute_root_digest
 from p2p.exchange.shard_reader import ShardReaderProcess

@@ -15,7 +15,6 @@ from contextlib import nullcontext
 import yaml
 
 from managers.rental.traffic_costs import TrafficPrice
-from p2p.cli.node_commands import rent_preview  # noqa: F401 - loaded now, so that it gets the fake provider
 from p2p.rental import cost_forecast, stopped_node  # noqa: F401
 from p2p.transport.client.unix_socket import fetch_blocking
 from ringrift_core.config.loading import parse_override

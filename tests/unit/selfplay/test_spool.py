@@ -8,7 +8,7 @@ from itertools import count
 
 import pytest
 
-from managers.audit.shard_acceptance import JOB_LAG_S
+from p2p.exchange.audits.shard_acceptance import JOB_LAG_S
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay import spool
 from ringrift_core.selfplay.shard_check import check_folder

@@ -120,7 +120,7 @@ def test_rent_applies_or_names_all_of_a_file_and_keeps_the_rest(config, tmp_path
         ):
             assert note in notes
 
-    monkeypatch.setattr("p2p.cli.node_commands.rent.run_machine_renter_node", lambda *_, **__: 1)
+    monkeypatch.setattr("p2p.cli.rental.rent.run_machine_renter_node", lambda *_, **__: 1)
     config.run(scenario, **nowhere)
 
 

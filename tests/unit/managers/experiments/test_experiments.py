@@ -6,7 +6,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.audit.shard_acceptance import replay_window_start
 from managers.deciders.scheduling.job_dispatcher import Dispatcher
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.scheduling.trial_scheduler import decide_experiments
@@ -23,6 +22,7 @@ from managers.state.records.tasks import TrialOutcome
 from p2p.api.admin.experiments import _choose_variant_to_adopt
 from p2p.cli.experiment.node_connection import ExperimentCliSession
 from p2p.cli.target_node import NodeTarget
+from p2p.exchange.audits.shard_acceptance import replay_window_start
 from p2p.exchange.retention.net_eviction import unneeded_nets
 from p2p.node.monitoring.notification_sender import ClusterNotificationSender
 from p2p.transport.server.error_responses import RequestError

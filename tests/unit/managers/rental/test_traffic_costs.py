@@ -69,7 +69,9 @@ def test_a_ledger_of_version_1_opens_and_its_machines_are_ended_and_charged_for_
         new[field] == old[field] for field in old.keys() - {"form", "elo", "elo_before", "rentals", "end_all_at"}
     )
     assert (it.ledger.form, it.ledger.end_all_at) == (FORMAT, it.now + HOUR)
-    assert [(rental.phase, rental.deadline) for rental in it.ledger.rentals.values()] == [("ending", it.now + HOUR + 1920)]
+    assert [(rental.phase, rental.deadline) for rental in it.ledger.rentals.values()] == [
+        ("ending", it.now + HOUR + 1920)
+    ]
     it.later(HOUR)
     it.list(it.machine("aa", traffic_price=PRICE))
     ended = it.ledger.with_rentals_closed(*it.ledger.rentals.values())

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 import pytest
 from pydantic import BaseModel, TypeAdapter
 
+from managers.audit.implausible_records import find_implausible_outcomes, find_implausible_records
 from managers.cluster.heartbeat_table import NodeReport
-from managers.deciders.audit.implausible_records import find_implausible_outcomes, find_implausible_records
 from managers.state.commands import CommandEnvelope, Join, ReportSelfplayCount
 from managers.state.field_bounds import BOUNDS, COUNT_MAX, describe_out_of_bounds
 from managers.state.records.learners import Learner, SelfplayCount

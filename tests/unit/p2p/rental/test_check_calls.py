@@ -9,7 +9,7 @@ import pytest
 import torch
 
 from managers.rental.proof.records import MachineCheckRequest, ProofStep
-from p2p.doctor.gpu import rental_check
+from p2p.cli.rental import rental_check
 from p2p.rental.proof import check_calls
 from p2p.transport.client.signed_calls import CallError, CallRefusedError
 from p2p.transport.server.error_responses import RequestError

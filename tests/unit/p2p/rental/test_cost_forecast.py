@@ -9,7 +9,7 @@ from managers.rental.cost_report import CostReport, build_cost_report, build_sto
 from managers.rental.offer_ranking import MatchedOffer
 from managers.rental.provider import ProviderError
 from managers.rental.traffic_costs import TrafficPrice
-from p2p.cli.views.rental_costs import format_forecast
+from p2p.cli.rental.rental_costs import format_forecast
 from p2p.rental import cost_forecast
 from p2p.rental.cost_forecast import forecast_at_live_prices
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings

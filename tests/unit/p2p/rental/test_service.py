@@ -20,13 +20,13 @@ from managers.state.records.members import RENTER
 from p2p.auth.node_key import NodeKey
 from p2p.auth.token_credentials import SecretToken
 from p2p.rental import service as service_module
-from p2p.rental.cluster_access import LiveClusterAdapter, is_reachable_from_provider
 from p2p.rental.handlers import build_rental_handlers
 from p2p.rental.ledger_file import LedgerFile
+from p2p.rental.network.cluster_access import LiveClusterAdapter, is_reachable_from_provider
+from p2p.rental.network.tunnels import SshTunnels
 from p2p.rental.service import RentalService
 from p2p.rental.source_package import SourcePackage
 from p2p.rental.stopped_node import save_plan_for_next_start
-from p2p.rental.tunnels import SshTunnels
 from p2p.transport.client.errors import RequestError
 from p2p.transport.client.signed_calls import CallError
 from ringrift_core.config.node_section import NodeSettings

@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.audit.trust import TrustPolicy
+from managers.audit.trust import TrustPolicy
 from managers.deciders.scheduling.node_selector import NodeSelector, job_throughput
 from managers.state.commands import Complete, Drain, Fail, ReportSelfplayCount
 from managers.state.records.jobs import Job

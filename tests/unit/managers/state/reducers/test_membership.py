@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.audit.trust import is_guest_audited_later
+from managers.audit.trust import is_guest_audited_later
 from managers.state.commands import (
     CommandEnvelope,
     InitClusterId,

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from managers.deciders.audit.schedule import AuditResult
+from managers.audit.schedule import AuditResult
 from ringrift_core.audit.cheat_detection import AuditCounts
 from ringrift_core.audit.reader_messages import ShardCheckResponse
 from tests.support.builders.cluster_state import START, selfplay, training

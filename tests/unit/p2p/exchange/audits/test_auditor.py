@@ -5,10 +5,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.audit.shard_acceptance import JOB_LAG_S
-from managers.deciders.audit.schedule import CONFIRMATION_S, AuditRequest, AuditResult
+from managers.audit.schedule import CONFIRMATION_S, AuditRequest, AuditResult
 from p2p.exchange.audits import auditor
 from p2p.exchange.audits.auditor import AUDIT_S
+from p2p.exchange.audits.shard_acceptance import JOB_LAG_S
 from ringrift_core.audit.cheat_detection import AuditCounts
 from ringrift_core.audit.reader_messages import ShardCheckResponse
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, selfplay

@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.audit.schedule import OWN_DUTY
+from managers.audit.schedule import OWN_DUTY
 from managers.state.commands import RemoveMember
 from managers.state.records.learners import SelfplayCount
 from p2p.exchange.audits import verifying_fetcher

@@ -28,7 +28,7 @@ from tests.support.builders.cluster_state import START, StateBuilder
 from tests.support.builders.settings import build_settings
 from tests.support.nodes.scripted_parts import MemoryStore, run_services, threadless_with_monotonic
 from tests.support.system.threadless_loop import loop_time
-from tests.unit.p2p.node.monitoring.test_rental_announcer import FUNDED, MACHINE
+from tests.unit.p2p.rental.test_rental_announcer import FUNDED, MACHINE
 
 SETTLE_S = QUIET_START_S + DEBOUNCE_S
 PROBLEM = Condition(type=ConditionType.SETTINGS_CONFLICT, message="the settings differ", node="a")

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from managers.deciders.audit.schedule import (
+from managers.audit.schedule import (
     HISTORY_S,
     INTERVAL_S,
     OVERDUE_S,
@@ -169,7 +169,7 @@ def test_a_guest_that_leaves_nothing_to_compare_is_reported():
 
 
 def test_the_limit_on_concurrent_audits_includes_those_that_are_running(monkeypatch):
-    monkeypatch.setattr("managers.deciders.audit.schedule.RUNNING_MAX", 1)
+    monkeypatch.setattr("managers.audit.schedule.RUNNING_MAX", 1)
     audits = Audits(make_member(RENTAL_1), make_job(selfplay(), RENTAL_1))
     assert [len(audits.start()) for _ in range(2)] == [1, 0]
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.audit.trust import QUARANTINE_S, Quarantine, TrustPolicy, is_guest_audited_later, is_trusted_net
+from managers.audit.trust import QUARANTINE_S, Quarantine, TrustPolicy, is_guest_audited_later, is_trusted_net
 from managers.deciders.scheduling.job_dispatcher import AGEING_S, Dispatcher
 from managers.deciders.scheduling.node_selector import OTHER_NODE_WAIT_S, NodeSelector
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler

@@ -1,4 +1,4 @@
-"""`python -m p2p.doctor.gpu.rental_jobs STEP`: runs a tiny training run or gauntlet, in a temporary folder.
+"""`python -m p2p.cli.rental.rental_jobs STEP`: runs a tiny training run or gauntlet, in a temporary folder.
 
 A rented machine runs it for the proof that renting works, and reads the StepResult in the last line that it prints.
 The jobs need nothing from the cluster, so the proof never waits until ordinary ones are due.
@@ -68,4 +68,4 @@ def _build_specs(step: ProofStep, folder: Path) -> tuple[AnySpec, ...]:
 
 
 if __name__ == "__main__":
-    print(run_tiny_jobs(ProofStep(sys.argv[1])).model_dump_json())  # noqa: T201 - the node reads it
+    print(run_tiny_jobs(ProofStep(sys.argv[1])).model_dump_json())

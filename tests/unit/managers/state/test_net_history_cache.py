@@ -2,7 +2,7 @@
 
 from itertools import count
 
-from managers.deciders.learning.net_history_cache import cache_until_nets_change
+from managers.state.net_history_cache import cache_until_nets_change
 from tests.support.builders.champion_ratings import rate_champion
 from tests.support.builders.cluster_state import A, single_node
 

@@ -8,7 +8,7 @@ from managers.rental.view_builder import RenterObservations
 from managers.state.commands import Drain, InitClusterId, SetVoters, TakeRole
 from managers.state.records.members import RENTER
 from p2p.auth.node_key import decode_base64url
-from p2p.rental.cluster_access import ORDER_S, LiveClusterAdapter, choose_join_route
+from p2p.rental.network.cluster_access import ORDER_S, LiveClusterAdapter, choose_join_route
 from p2p.rental.source_package import SourcePackage
 from p2p.transport.client.errors import RequestError
 from ringrift_core.config.schema import Settings

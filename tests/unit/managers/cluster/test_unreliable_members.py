@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.audit.unreliable_members import UnreliableMemberTracker
+from managers.cluster.unreliable_members import UnreliableMemberTracker
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Drain, RemoveMember
 from tests.support.builders.cluster_state import GAME, A, StateBuilder

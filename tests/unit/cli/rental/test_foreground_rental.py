@@ -9,8 +9,8 @@ from managers.rental.cost_report import BudgetChangeRequest, CostReport, build_s
 from managers.rental.ledger import Ledger, Rental, RentalEndCause, RentalPhase
 from managers.rental.limits import shutdown_reserve_s
 from managers.rental.plan_edits import end_own_machines
+from p2p.cli.rental.foreground_rental import DESTROY_NOW_S, REPORT_S, accompany_rental, accompany_trial
 from p2p.node.display import NullDisplay
-from p2p.node.foreground_rental import DESTROY_NOW_S, REPORT_S, accompany_rental, accompany_trial
 from p2p.node.shutdown_signals import ShutdownState
 from ringrift_core.errors import StorageError
 from tests.support.builders.settings import build_settings

@@ -12,8 +12,8 @@ from managers.machine.node_folder import NodeFolder
 from managers.rental.cost_report import TRIAL_WHILE_RENTING, BudgetChangeRequest, CostReport, build_stored_cost_report
 from managers.rental.ledger_storage import read_ledger
 from managers.runtime.redaction import list_secret_settings
-from p2p.cli.node_commands.rent_games import apply_budget_profile
-from p2p.cli.node_commands.rent_preview import preview_running_node, preview_stopped_node, print_preview
+from p2p.cli.rental.rent_games import apply_budget_profile
+from p2p.cli.rental.rent_preview import preview_running_node, preview_stopped_node, print_preview
 from p2p.cli.target_node import NodeTarget, call_node, parse_response
 from p2p.rental.proof.trial_report import ProofProgress, format_trial_report, has_trial_passed, is_trial_over
 from p2p.rental.providers.api_keys import read_api_keys

@@ -25,14 +25,15 @@ from managers.runtime.clock import SteadyClock
 from managers.state.cluster_state import ClusterState
 from p2p.api.schemas.cluster_settings import ConfigChangeRequest
 from p2p.auth.token_credentials import SecretToken
-from p2p.cli.node_commands import rent_games
+from p2p.cli.rental import rent_games
+from p2p.cli.rental.rental_costs import format_forecast
 from p2p.cli.target_node import NodeTarget, call_node
 from p2p.cli.unapplied_settings import fetch_node_settings, warn_unapplied
-from p2p.cli.views.rental_costs import format_forecast
 from p2p.membership.addresses.advertised import advertised_addresses
 from p2p.membership.join.bootstrap import list_voter_contacts
 from p2p.membership.repair.stored_state import read_stopped_node_state
-from p2p.rental.cluster_access import (
+from p2p.rental.cost_forecast import OFFERS_S, estimate_first_result_hours, forecast_at_live_prices
+from p2p.rental.network.cluster_access import (
     NO_SOURCE,
     choose_join_route,
     describe_unreachable,
@@ -40,7 +41,6 @@ from p2p.rental.cluster_access import (
     is_non_voter,
     select_known_addresses,
 )
-from p2p.rental.cost_forecast import OFFERS_S, estimate_first_result_hours, forecast_at_live_prices
 from p2p.rental.providers import vast
 from p2p.rental.providers.api_keys import API_KEY_VARIABLES, read_api_keys
 from p2p.rental.providers.provider_factory import open_provider_client

@@ -8,13 +8,13 @@ from unittest.mock import patch
 
 import pytest
 
-from managers.audit import gauntlet_verifier
-from managers.audit.gauntlet_verifier import MISSING_S, RETRY_S, GauntletVerifier, update_unrated_matches
 from managers.audit.time_budget import BURST_S, DUTY
-from managers.deciders.audit.trust import Quarantine
+from managers.audit.trust import Quarantine
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.learning.promotion_controller import PromotionController
 from managers.machine.node_folder import NodeFolder
+from managers.promotion import gauntlet_verifier
+from managers.promotion.gauntlet_verifier import MISSING_S, RETRY_S, GauntletVerifier, update_unrated_matches
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Assign, Complete, QueueGauntlet, RequeueJob
 from managers.state.ports import ExitCause

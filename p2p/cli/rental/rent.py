@@ -116,7 +116,7 @@ def rent(
         costs = None
 
     if trial:
-        from p2p.cli.node_commands.rent_trial import run_trial
+        from p2p.cli.rental.rent_trial import run_trial
 
         run_node = run_machine_renter_node
         raise typer.Exit(run_trial(loaded, target, costs, dollars, run_node=run_node, dry_run=dry_run, as_json=as_json))
@@ -130,7 +130,7 @@ def rent(
 
 def end_rental(loaded: "LoadedSettings", target: NodeTarget, *, is_local: bool, as_json: bool) -> None:
     """Destroy all machines, and print the result."""
-    from p2p.cli.node_commands.rent_end_all import end_all_machines
+    from p2p.cli.rental.rent_end_all import end_all_machines
 
     costs = end_all_machines(loaded.settings.rental, open_ledger_file(loaded), target, is_local=is_local)
     if costs is None:
@@ -154,7 +154,7 @@ def parse_budget(text: str) -> float:
 
 def rent_with_new_node(loaded: "LoadedSettings", dollars: float | None, *, dry_run: bool, as_json: bool) -> int:
     """Show the forecast, then start a node that rents. Return the exit code."""
-    from p2p.cli.node_commands.rent_preview import preview_stopped_node, print_preview
+    from p2p.cli.rental.rent_preview import preview_stopped_node, print_preview
 
     preview = preview_stopped_node(loaded, dollars)
     print_preview(preview, dry_run=dry_run, as_json=as_json)
@@ -173,8 +173,8 @@ def rent_at_running_node(
     """Show the forecast, then send the plan and the budget to a running node. `costs` is its current report."""
     import uuid
 
-    from p2p.cli.node_commands.rent_games import apply_budget_profile
-    from p2p.cli.node_commands.rent_preview import preview_running_node, print_preview
+    from p2p.cli.rental.rent_games import apply_budget_profile
+    from p2p.cli.rental.rent_preview import preview_running_node, print_preview
 
     preview = preview_running_node(loaded, target, costs, dollars)
     print_preview(preview, dry_run=dry_run, as_json=as_json)
@@ -225,7 +225,7 @@ def print_costs(costs: "CostReport", *, as_json: bool) -> None:
         typer.echo(costs.model_dump_json())
     else:
         from p2p.cli.console import make_console
-        from p2p.cli.views.rental_costs import render_costs
+        from p2p.cli.rental.rental_costs import render_costs
 
         make_console().print(render_costs(costs))
 
@@ -285,8 +285,8 @@ def run_machine_renter_node(
 
     from p2p.auth.token_credentials import ensure_folder_token, folder_token_path
     from p2p.cli.commands.loop import run_foreground_node
+    from p2p.cli.rental.foreground_rental import accompany_rental, accompany_trial
     from p2p.cli.views.ending import print_ending
-    from p2p.node.foreground_rental import accompany_rental, accompany_trial
     from p2p.node.running import NodeRunOptions
     from p2p.rental.sleep_inhibitor import inhibit_sleep, inhibitor_command
     from p2p.rental.stopped_node import save_plan_for_next_start

@@ -3,7 +3,7 @@
 import pytest
 
 from managers.rental.cost_report import CostReport, build_stored_cost_report
-from p2p.cli.views.rental_costs import format_cost_summary, format_forecast, render_costs
+from p2p.cli.rental.rental_costs import format_cost_summary, format_forecast, render_costs
 from p2p.rental.cost_forecast import CostForecast
 from tests.unit.cli.harness import render_lines
 from tests.unit.managers.rental.ledger_harness import LedgerHarness

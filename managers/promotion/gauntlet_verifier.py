@@ -19,9 +19,9 @@ from contextlib import suppress
 from math import inf
 from time import monotonic
 
+from managers.audit.canary_games import GetWithdrawn
 from managers.audit.time_budget import new_verification_budget, verification_time_limit_s
-from managers.deciders.audit.canary_games import GetWithdrawn
-from managers.deciders.audit.trust import Quarantine, is_trusted_net
+from managers.audit.trust import Quarantine, is_trusted_net
 from managers.deciders.learning.promotion_controller import PromotionBlocker
 from managers.deciders.scheduling.gauntlet_parts import find_gauntlet_part_jobs, part_chunk
 from managers.jobs.node_context import LOCAL_JOB_PREFIX

@@ -82,7 +82,7 @@ class SshTunnels:
 
         # Few nodes need asyncssh, and importing it runs programs and needs a temporary folder.
         await asyncio.to_thread(import_module, "asyncssh")
-        from p2p.rental.ssh_forwarding import forward_until_closed  # noqa: PLC0415
+        from p2p.rental.network.ssh_forwarding import forward_until_closed  # noqa: PLC0415
 
         def on_open() -> None:
             logger.info("opened the tunnel to %s at %s", machine, address)

@@ -7,7 +7,7 @@ trained nets that no node can fetch, or send games that do not match their net.
 from collections.abc import Callable, Collection, Iterator, Mapping
 from time import monotonic
 
-from managers.deciders.audit.trust import Quarantine, node_that_trained_net
+from managers.audit.trust import Quarantine, node_that_trained_net
 from managers.deciders.decision import Decision
 from managers.deciders.scheduling.job_reaper import UnstartedJobReaper
 from managers.runtime.condition import Condition, ConditionType, Severity

@@ -18,9 +18,9 @@ from managers.rental.ledger_storage import read_ledger, write_ledger
 from managers.rental.proof.records import ProofStep, ProviderProof, passed
 from managers.rental.provider import MachineLaunchSpec, ProviderError
 from p2p.cli.node import main
-from p2p.cli.node_commands import rent_trial
-from p2p.cli.node_commands.rent import load_rental_settings, run_machine_renter_node
-from p2p.cli.node_commands.rent_end_all import POLL_S
+from p2p.cli.rental import rent_trial
+from p2p.cli.rental.rent import load_rental_settings, run_machine_renter_node
+from p2p.cli.rental.rent_end_all import POLL_S
 from p2p.cli.target_node import NodeTarget, call_node
 from p2p.node.running import run_embedded_node
 from p2p.transport.client.errors import NodeRefusal
@@ -61,9 +61,9 @@ class RentCommand:
 def rent(tmp_path, monkeypatch):
     command = RentCommand(tmp_path)
     account = nullcontext(Account(Market([Host("good", 0.4), Host("two-cores", 0.1, cores=2)], time.time)))
-    for module in ("p2p.rental.cost_forecast", "p2p.rental.service", "p2p.cli.node_commands.rent_preview"):
+    for module in ("p2p.rental.cost_forecast", "p2p.rental.service", "p2p.cli.rental.rent_preview"):
         monkeypatch.setattr(f"{module}.open_provider_client", lambda *_: account)
-    monkeypatch.setattr("p2p.cli.node_commands.rent.run_machine_renter_node", command.record_start)
+    monkeypatch.setattr("p2p.cli.rental.rent.run_machine_renter_node", command.record_start)
     monkeypatch.setenv("VAST_API_KEY", KEY)
     monkeypatch.delenv("RUNPOD_API_KEY", raising=False)
     monkeypatch.setenv("COLUMNS", "500")
@@ -127,7 +127,7 @@ def test_a_running_node_takes_the_budget_only_if_machines_can_join(rent, monkeyp
         async with run_embedded_node(settings) as pipeline:
             refused = await asyncio.to_thread(rent, "--budget", 50)
             assert pipeline.node.settings.games == ("hex8_2p",)
-            monkeypatch.setattr("p2p.rental.cluster_access.LiveClusterAdapter.find_join_problem", lambda _: "")
+            monkeypatch.setattr("p2p.rental.network.cluster_access.LiveClusterAdapter.find_join_problem", lambda _: "")
             accepted = await asyncio.to_thread(rent, "--budget", 50, "--json")
             return refused, accepted, pipeline.node.settings.games
 
@@ -170,7 +170,7 @@ def test_a_trial_writes_a_report_without_secrets(rent, monkeypatch, cause, code)
         ledger = ledger.with_proof("vast", ProviderProof(results=(result,))).with_end(cause, "the reason", time.time())
         write_ledger(NodeFolder(rent.data_dir).rental, ledger)
 
-    monkeypatch.setattr("p2p.cli.node_commands.rent.run_machine_renter_node", run_node)
+    monkeypatch.setattr("p2p.cli.rental.rent.run_machine_renter_node", run_node)
     assert rent("--trial").returncode == code
     report = (rent.data_dir / "rental-trial.txt").read_text()
     assert "result: the reason" in report
@@ -231,7 +231,7 @@ def test_end_all_uses_the_local_ledger_unless_a_remote_node_is_meant(cli, patch_
         show(ledger)
         return ledger
 
-    patch_function("p2p.cli.node_commands.rent_end_all.destroy_all_machines", destroy)
+    patch_function("p2p.cli.rental.rent_end_all.destroy_all_machines", destroy)
     write_file(Path("plan.yaml"), "node.data_dir: .")
     cli(f"rent plan.yaml --end-all --url {URL}", 3)
     result = cli("rent --end-all")
@@ -249,7 +249,7 @@ def own_key(monkeypatch, patch_function):
         return ledger.model_copy(update={"accounts": {"vast": AccountStatus(other_machines=("rr-other",))}})
 
     monkeypatch.setenv("VAST_API_KEY", KEY)
-    patch_function("p2p.cli.node_commands.rent_end_all.destroy_all_machines", destroy)
+    patch_function("p2p.cli.rental.rent_end_all.destroy_all_machines", destroy)
     return destroyed
 
 
@@ -282,7 +282,7 @@ def test_the_preview_and_end_all_name_the_machines_of_other_clusters(rent, monke
     )
     market.rent("h2", MachineLaunchSpec("rr-99999999-aa", "image", ""))
     market.rent("h3", MachineLaunchSpec("my-notebook", "image", ""))
-    for module in ("p2p.rental.stopped_node", "p2p.cli.node_commands.rent_preview"):
+    for module in ("p2p.rental.stopped_node", "p2p.cli.rental.rent_preview"):
         monkeypatch.setattr(f"{module}.open_provider_client", lambda *_: nullcontext(Account(market)))
     assert rent.forecast()["other_machines"] == ["rr-99999999-aa at vast (0.40 dollars per hour)"]
     assert "rr-99999999-aa" in rent("--dry-run", "--budget", 50).stdout
@@ -300,7 +300,7 @@ def test_a_ledger_without_machines_is_no_cause_for_a_warning(cli, tmp_path):
     [({}, "127.0.0.1"), ({"node.advertise": PRIVATE[1]}, "0.0.0.0"), ({"node.peers": ["127.0.0.1:1"]}, "0.0.0.0")],
 )
 def test_a_renter_listens_on_loopback_unless_it_has_an_address_or_peers(rent, monkeypatch, settings, host):
-    monkeypatch.setattr("p2p.cli.node_commands.rent_preview._find_start_blockers", lambda *_: ())  # opens the port
+    monkeypatch.setattr("p2p.cli.rental.rent_preview._find_start_blockers", lambda *_: ())  # opens the port
     rent.settings = {**URLS, **settings}
     rent("--budget", 50)
     assert rent.started_with.node.host == host
@@ -351,7 +351,7 @@ def test_the_admin_token_is_private_and_survives_a_restart(cli, stub, tmp_path, 
 
 
 def test_a_budget_or_a_trial_needs_no_file(cli, stub):
-    stub("p2p.cli.node_commands.rent.rent_with_new_node", 5)
-    stub("p2p.cli.node_commands.rent_trial.run_trial", 6)
+    stub("p2p.cli.rental.rent.rent_with_new_node", 5)
+    stub("p2p.cli.rental.rent_trial.run_trial", 6)
     cli("rent --budget 50", 5)
     cli("rent --trial", 6)

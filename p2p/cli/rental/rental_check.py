@@ -1,4 +1,4 @@
-"""`python -m p2p.doctor.gpu.rental_check`: runs the doctor's comparison of GPU and CPU on every GPU.
+"""`python -m p2p.cli.rental.rental_check`: runs the doctor's comparison of GPU and CPU on every GPU.
 
 A rented machine runs it for the proof that renting works, and reads the StepResult that it prints.
 Unlike `doctor --gpu` it measures no speed, so it can run beside a node's jobs.
@@ -46,4 +46,4 @@ def _compare_gpu(index: int) -> StepResult:
 
 
 if __name__ == "__main__":
-    print(compare_all_gpus().model_dump_json())  # noqa: T201 - the node reads it
+    print(compare_all_gpus().model_dump_json())

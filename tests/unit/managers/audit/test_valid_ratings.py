@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.audit.valid_ratings import with_valid_ratings
+from managers.audit.valid_ratings import with_valid_ratings
 from managers.deciders.learning.rating_scheduler import RatingScheduler, choose_links
 from managers.deciders.scheduling.node_selector import NodeSelector
 from managers.rental.spending_history import SpendingHistory

@@ -7,13 +7,13 @@ import pytest
 from managers.events.catalog import BudgetThresholdReached, RentalEnded, RentalStarted
 from managers.rental.ledger import BudgetAllowance, GameUsage, Ledger, RentalEndCause
 from managers.state.cluster_state import ClusterState
-from p2p.node.monitoring.rental_announcer import RentalAnnouncer
+from p2p.rental.rental_announcer import RentalAnnouncer
 from ringrift_core.config.rental_section import RentalPlan
 from ringrift_core.units import DAY_S
 from tests.support.builders.settings import build_settings
 from tests.support.builders.statuses import NOW, status
 from tests.support.system.threadless_loop import threadless
-from tests.unit.p2p.node.test_foreground_rental import MACHINE
+from tests.unit.cli.rental.test_foreground_rental import MACHINE
 
 PLAN = RentalPlan(budget_dollars=110)
 ALLOWANCE = BudgetAllowance(dollars=10, at=1, spent_before=100, request_id=None, chosen_plan=PLAN)

@@ -6,8 +6,8 @@ withdrawn guest's rating, so that it counts again if a person restores the guest
 
 from math import inf
 
-from managers.deciders.learning.net_history_cache import cache_until_nets_change
 from managers.state.cluster_state import ClusterState
+from managers.state.net_history_cache import cache_until_nets_change
 from managers.state.records.ladder_ratings import LadderRating, RatingLink, RatingTask
 from managers.state.records.learners import Learner
 from ringrift_core.evaluation.elo_conversion import win_rate_to_elo

@@ -11,8 +11,8 @@ import typer
 from managers.rental.cost_report import CostReport, build_stored_cost_report
 from managers.rental.ledger import MACHINE_PREFIX, Ledger, RentalPhase
 from managers.rental.provider import ProviderError
+from p2p.cli.rental.rental_costs import format_other_machines
 from p2p.cli.target_node import NodeTarget, call_node, parse_response
-from p2p.cli.views.rental_costs import format_other_machines
 from p2p.rental.ledger_file import LedgerFile
 from p2p.rental.providers.api_keys import read_api_keys
 from p2p.rental.stopped_node import destroy_all_machines, find_other_machines

@@ -19,8 +19,8 @@ from managers.rental.ledger import RentalEndCause
 from managers.rental.ledger_storage import write_ledger
 from managers.rental.provider import ProviderError
 from managers.state.commands import HaltAll, SetVoters
-from p2p.cli.node_commands.rent_preview import HALTED
-from p2p.cli.node_commands.rent_trial import POLL_S
+from p2p.cli.rental.rent_preview import HALTED
+from p2p.cli.rental.rent_trial import POLL_S
 from ringrift_core.errors import StorageError
 from tests.clouds.account import Account
 from tests.clouds.market import Host, Market
@@ -29,7 +29,7 @@ from tests.support.builders.cluster_state import GAME, OTHER_GAME
 from tests.unit.cli.harness import URL, write_file
 from tests.unit.managers.rental.ledger_harness import PLAN, LedgerHarness
 
-PREVIEW = "p2p.cli.node_commands.rent_preview"
+PREVIEW = "p2p.cli.rental.rent_preview"
 LEDGER_FILE = NodeFolder(Path()).rental
 LOOPBACK = {"node.host": "127.0.0.1", "node.port": 0, "rental.vast_url": URL, "rental.runpod_url": URL}
 COSTS = CostReport(node="a", plan=PLAN, dollars=4, providers=("vast",), useful_nodes=2)
@@ -37,7 +37,7 @@ COSTS = CostReport(node="a", plan=PLAN, dollars=4, providers=("vast",), useful_n
 
 @pytest.fixture
 def starts(stub):
-    return stub("p2p.cli.node_commands.rent.run_machine_renter_node", 0)
+    return stub("p2p.cli.rental.rent.run_machine_renter_node", 0)
 
 
 @pytest.fixture
@@ -210,7 +210,7 @@ def test_a_node_without_a_vote_needs_a_voter_that_machines_can_reach(rent, stub,
     options = "--budget 50 --advertise 192.168.1.7:8770"
     settings = {"node": {"node_id": "a"}}
     assert "rent on a voter" in read_forecast(rent, options, settings).blockers[0]
-    stub("p2p.rental.cluster_access.list_voter_contacts", [SimpleNamespace(node="v", address="127.0.0.1:1")])
+    stub("p2p.rental.network.cluster_access.list_voter_contacts", [SimpleNamespace(node="v", address="127.0.0.1:1")])
     assert read_forecast(rent, options, settings).blockers == []
 
 

@@ -13,7 +13,7 @@ from ringrift_core.config.settings_patch import explicitly_set_values
 from ringrift_core.game.config_key import CONFIG_KEYS
 from tests.support.builders.cluster_state import add_net_command, digest
 from tests.unit.cli.harness import write_file
-from tests.unit.cli.node_commands import test_rent_preview
+from tests.unit.cli.rental import test_rent_preview
 
 HEX = "hex8_2p"
 SQUARE = "square8_3p"

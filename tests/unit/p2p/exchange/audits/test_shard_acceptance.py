@@ -4,10 +4,10 @@ from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
 
-from managers.audit.shard_acceptance import COUNT_LAG_S, JOB_LAG_S, SelfplayJobMatcher, replay_window_start
 from managers.jobs.spec_builder import build_job_spec
 from managers.machine.node_folder import NodeFolder
 from managers.state.commands import Cancel
+from p2p.exchange.audits.shard_acceptance import COUNT_LAG_S, JOB_LAG_S, SelfplayJobMatcher, replay_window_start
 from ringrift_core.jobs.selfplay import selfplay_settings
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
 from ringrift_core.selfplay.shard_manifest import ShardPlayer

@@ -1,6 +1,6 @@
 """Which members have left values in the state that cannot be true."""
 
-from managers.deciders.audit.implausible_records import find_implausible_outcomes, find_implausible_records
+from managers.audit.implausible_records import find_implausible_outcomes, find_implausible_records
 from managers.state.records.learners import SelfplayCount
 from managers.state.records.tasks import SelfplayOutcome
 from tests.support.builders.cluster_state import selfplay, selfplay_outcome

@@ -1,1 +1,0 @@
-"""Which jobs untrusted machines may run, and who audits whom; pure. Open first: trust.py."""
