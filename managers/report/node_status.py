@@ -24,8 +24,9 @@ from managers.events.event_journal import JournalEntry
 from managers.events.records import ActivityLine
 from managers.files.records import MissingShards
 from managers.jobs.progress_summary import JobProgress, ProgressMetrics
+from managers.learning_loop import PASS_S
 from managers.machine.resource_monitor import ResourceSnapshot
-from managers.pipeline import PASS_S, Pipeline
+from managers.pipeline import Pipeline
 from managers.promotion.records import PromotionTicket
 from managers.promotion.results import opponent_results
 from managers.rental.view_builder import find_untested_time
