@@ -103,12 +103,7 @@ def run_selfplay_command(
         spec = apply_recipe_search(spec, key)
     del evaluators  # the workers need the memory
 
-    cores = 1 if spec.deterministic else usable_cores()
-    default_processes = 1 if spec.deterministic else len(gpus) or cores
-    specs = split_among_processes(spec, processes or default_processes)
-    if gpus:
-        specs = [part.model_copy(update={"threads": max(1, cores // len(specs))}) for part in specs]
-    workers = WorkerProcesses(specs, gpus=gpus)
+    workers = WorkerProcesses(plan_workers(spec, processes, len(gpus)), gpus=gpus)
     totals = WorkerReportAggregator()
     with progress_display() as progress_line:
 
@@ -132,6 +127,16 @@ def run_selfplay_command(
     }
     print(json.dumps(result) if as_json else format_summary(result))
     return SIGNAL_EXIT_BASE + workers.signal if workers.signal else 0
+
+
+def plan_workers(spec: SelfplaySpec, processes: int | None, gpus: int) -> list[SelfplaySpec]:
+    """Return a spec for each process. By default there is one per GPU, or else one per core."""
+    cores = 1 if spec.deterministic else usable_cores()
+    default_processes = 1 if spec.deterministic else gpus or cores
+    specs = split_among_processes(spec, processes or default_processes)
+    if gpus:
+        specs = [part.model_copy(update={"threads": max(1, cores // len(specs))}) for part in specs]
+    return specs
 
 
 def apply_recipe_search(spec: SelfplaySpec, key: ConfigKey) -> SelfplaySpec:

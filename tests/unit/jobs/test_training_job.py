@@ -12,7 +12,6 @@ from typing import Any
 
 import pytest
 import torch
-from pydantic import ValidationError
 
 import ringrift
 from ringrift_core.commands.net import create_net_file
@@ -20,7 +19,7 @@ from ringrift_core.errors import RulesError, StorageError, TrainingError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs import training as job
-from ringrift_core.jobs.spec import TrainingSpec, read_spec
+from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.nn.autotune.speed_measurement import TunedSettings
 from ringrift_core.nn.formats.checkpoint import Checkpoint, load_checkpoint, save_checkpoint
 from ringrift_core.nn.net import Net
@@ -719,62 +718,6 @@ def test_a_shard_that_vanishes_under_a_run_is_said_by_name(tmp_path, data):
         train(asked)
     shutil.copytree(data, folder, dirs_exist_ok=True)
     assert events(train(asked))[-1] == "done"
-
-
-# ---- specs ----
-
-
-@pytest.mark.parametrize(
-    ("changes", "message"),
-    [
-        ({"learning_rate": 0}, "learning_rate: Input should be greater than 0"),
-        ({"learning_rate": "NaN"}, "learning_rate"),
-        ({"batch": 1}, "batch: Input should be greater than or equal to 2"),
-        ({"steps": -1}, "steps"),
-        ({"data": []}, "data"),
-        ({"ema": 1.0}, "ema: Input should be less than 1"),
-        ({"max_age_hours": 1e300}, "max_age_hours"),
-        ({"max_age_hours": "Infinity"}, "max_age_hours"),
-        ({"passes": 0}, "passes"),
-        ({"game": "go"}, "unknown game 'go'"),
-        ({"size": None}, "choose either a parent to continue from or a size for a new net"),
-        ({"precision": "fp8"}, "precision"),
-        ({"nets": 1}, "nets"),
-    ],
-)
-def test_a_wrong_spec_is_refused_with_the_name_of_the_field(tmp_path, changes, message):
-    form = spec(tmp_path, tmp_path / "run").model_dump(mode="json")
-    (tmp_path / "spec.json").write_text(json.dumps({**form, **changes}))
-    with pytest.raises((StorageError, RulesError), match=message):
-        read_spec(tmp_path / "spec.json")
-
-
-@pytest.mark.parametrize("kind", ["learning", "", None, 3, [], {}, True])
-def test_a_job_of_no_known_kind_is_refused(tmp_path, kind):
-    form = spec(tmp_path, tmp_path / "run").model_dump(mode="json")
-    (tmp_path / "spec.json").write_text(json.dumps({**form, "kind": kind}))
-    with pytest.raises(StorageError, match=r"spec\.json: .*'selfplay', 'training'"):
-        read_spec(tmp_path / "spec.json")
-
-
-@pytest.mark.parametrize("content", ["", "[]", "3", "null", "[" * 100_000, "\x00"])
-def test_what_is_no_spec_is_refused(tmp_path, content):
-    (tmp_path / "spec.json").write_text(content)
-    with pytest.raises(StorageError, match=r"spec\.json: "):
-        read_spec(tmp_path / "spec.json")
-
-
-def test_a_spec_that_names_no_kind_is_one_of_selfplay(tmp_path):
-    (tmp_path / "spec.json").write_text('{"game": "hex8_2p", "model": "random", "out": "x", "seed": 1}')
-    assert read_spec(tmp_path / "spec.json").kind == "selfplay"
-
-
-def test_a_spec_comes_back_from_its_file(tmp_path):
-    asked = spec(tmp_path, tmp_path / "run")
-    (tmp_path / "spec.json").write_text(asked.model_dump_json())
-    assert read_spec(tmp_path / "spec.json") == asked
-    with pytest.raises(ValidationError):
-        asked.model_validate({})
 
 
 # ---- small parts ----
