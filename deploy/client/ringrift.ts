@@ -29,7 +29,7 @@ export interface State {
 }
 
 /** A game so far: either `game` with its `plies`, or a `record`. */
-export interface PositionForm {
+export interface PositionRequest {
   game?: GameKey;
   /** All plies in text notation, the forced ones too. */
   plies?: readonly string[];
@@ -41,7 +41,7 @@ export interface PositionForm {
   rules?: string;
 }
 
-export interface MoveForm extends PositionForm {
+export interface MoveRequest extends PositionRequest {
   /** The default is `champion`. */
   level?: Level;
   /** Instead of a level. */
@@ -115,7 +115,7 @@ export interface Continuation {
   end: GameResult | null;
 }
 
-export interface MoveAnswer extends Continuation {
+export interface MoveResponse extends Continuation {
   game: GameKey;
   seat: number;
   ply: Ply;
@@ -145,7 +145,7 @@ export interface LegalPly {
   cells: number[];
 }
 
-export interface PositionAnswer extends Continuation {
+export interface PositionResponse extends Continuation {
   game: GameKey;
   board: BoardShape;
   state: State;
@@ -160,7 +160,7 @@ export interface GamePlayers {
   levels: ServedPlayer[];
 }
 
-export interface ServedPlayersAnswer {
+export interface ServedPlayersResponse {
   rules: string;
   games: Record<GameKey, GamePlayers>;
   cluster_id?: string | null;
@@ -201,22 +201,22 @@ export class RingRift {
   }
 
   /** The ply that a level or a player chooses. */
-  move(form: MoveForm, signal?: AbortSignal): Promise<MoveAnswer> {
+  move(form: MoveRequest, signal?: AbortSignal): Promise<MoveResponse> {
     return this.request('/move', form, signal);
   }
 
   /** The same with a longer search, and with all plies that it has considered. */
-  analysis(form: MoveForm, signal?: AbortSignal): Promise<MoveAnswer> {
+  analysis(form: MoveRequest, signal?: AbortSignal): Promise<MoveResponse> {
     return this.request('/analysis', form, signal);
   }
 
   /** The board, the legal plies or the result. */
-  position(form: PositionForm, signal?: AbortSignal): Promise<PositionAnswer> {
+  position(form: PositionRequest, signal?: AbortSignal): Promise<PositionResponse> {
     return this.request('/position', form, signal);
   }
 
   /** The champion and the levels of each game. */
-  players(signal?: AbortSignal): Promise<ServedPlayersAnswer> {
+  players(signal?: AbortSignal): Promise<ServedPlayersResponse> {
     return this.request('/players', undefined, signal);
   }
 

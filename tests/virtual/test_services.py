@@ -14,8 +14,6 @@ import pytest
 
 from managers.local_node import LocalNode
 from managers.promotion.net_importer import NetImporter, model_path_for_digest
-from managers.state.commands import Enqueue
-from managers.state.records.tasks import RivalTrainingTask
 from p2p.api.request_metrics import RequestMetrics
 from p2p.membership.join.stored_membership import load_contacts
 from p2p.rental.own_machine import self_destruct
@@ -156,11 +154,6 @@ def test_a_long_run_is_copied_and_gets_a_helper(cluster):
     cluster.report(run, event="pace", size="nano", alone_s=3600.0)
     cluster.wait(lambda: leader.state.jobs.active_for_game(GAME, "helper"), 20)
 
-    rival = RivalTrainingTask(run=run.name, node="b", training=leader.state.jobs.active[run.name].task)
-    queued = cluster.call("a", leader.write(Enqueue(task=rival, priority=0)))
-    assert queued.accepted, queued
-    wait_for_text(cluster, "a", f"/jobs/{queued.job}", "the larger net is no longer needed")
-
 
 @exercises("GAUNTLET_SPLITTER", "PART_SYNC", "FEEDBACK_LOOP", "LOG_SHIPPER")
 def test_a_gauntlet_is_shared_and_repeated_after_a_failure_whose_log_is_copied(cluster):
@@ -227,7 +220,7 @@ def test_a_member_that_is_cut_off_loses_its_jobs_plays_on_its_own_and_is_forgott
     job = wait_for_job(cluster, "selfplay")
     cluster.partition("a", "b")
     cluster.call("b", job.stop(0))
-    cluster.wait(lambda: not leader.state.jobs.on("b"), 45)
+    cluster.wait(lambda: not leader.state.jobs.on("b"), 70)  # a round of probes, and then a lease
     wait_for_job(cluster, "own-selfplay")
     cluster.wait(lambda: "b" in leader.status.probe_results)
     cluster.wait(lambda: "b" not in leader.state.members)

@@ -97,7 +97,9 @@ def test_an_experiment_keeps_its_share_and_leaves_the_learner_alone(nodes, cores
     measured = 8 * lab.trial_s / (nodes * cores * (report.ended_at - report.created_at))
     assert measured == pytest.approx(share, abs=0.1)
     assert report.used_share == pytest.approx(measured, abs=0.01)
-    assert (report.winner, report.variants[0].games, lab.learner()) == (1, 3200, before)
+    assert (report.winner, report.variants[0].games) == (1, 3200)
+    assert lab.learner().core_seconds.keys() == {"experiments"}
+    assert lab.learner().model_copy(update={"core_seconds": {}}) == before
 
 
 def test_rented_gpus_run_the_trials_and_the_loop_gets_other_ones():

@@ -154,7 +154,7 @@ def start_with_faults(cluster):
     cluster.jobs.faults["training"] = "error"
     with socket.create_server(("127.0.0.1", 0)) as taken:
         settings = (f"node.metrics_port={taken.getsockname()[1]}", f"node.cluster_token_file={token}", COMPUTES)
-        cluster.start("a", "b", *settings, environment=API_KEY)
+        cluster.start("a", "b", *settings, environment=API_KEY | {"RINGRIFT_CLUSTER_AUTH_TOKEN": ""})
         cluster.wait(lambda: cluster.request("a"))
     token.write_text("")
     values = dict(map(parse_override, LEARNS[1:])) | {"jobs.attempts_max": 1}

@@ -403,7 +403,7 @@ def garbage(window: ReplayWindow) -> dict[str, str]:
         "text": {"samples": "12"},
     }
     spoiled: dict[str, dict[str, object]] = {
-        "form": {"form": "ringrift.window/2"},
+        "form": {"form": "ringrift.window/3"},
         "no_shards": {"shards": []},
         "unknown": {"x": 1},
         "large": {"rows_total": 10**400},
