@@ -282,7 +282,7 @@ class NodeHttpServer:
         services = [
             Service(name="STATUS_BOARD", run=self._refresh_status_loop, progress_s=10 * REFRESH_S),
             local.conditions.service,
-            *await build_saver_and_peer_probe(local, node.link, self.board),
+            *await build_saver_and_peer_probe(local, node.link),
             LoopLagAndRefusalMonitor(metrics, auth.refusals, node.link.basics.store).service,
             self.play.service,
             self.moves.service,

@@ -3,10 +3,9 @@
 They share a circuit breaker, so that failed probes are remembered across a restart.
 """
 
-from managers.cluster.health_check_orchestrator import HealthCheckOrchestrator, LocalHealthInputs
+from managers.cluster.health_check_orchestrator import HealthCheckOrchestrator
 from managers.local_node import LocalNode
 from managers.machine.state_saver import SAVE_S, LocalStateSaver
-from managers.report.status_cache import StatusCache
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
@@ -17,7 +16,7 @@ PROBE_S = 10.0  # the time between two rounds of probes
 PROBE_TIMEOUT_S = 60.0
 
 
-async def build_saver_and_peer_probe(node: LocalNode, link: ClusterLink, board: StatusCache) -> tuple[Service, ...]:
+async def build_saver_and_peer_probe(node: LocalNode, link: ClusterLink) -> tuple[Service, ...]:
     """Build the services STATE_MANAGER and HEALTH_CHECKS. Raise StorageError if the saved state cannot be read."""
     breaker = CircuitBreaker()
     saver = LocalStateSaver(link.basics.store, node.clock, node, node.machine, breaker)
@@ -27,14 +26,8 @@ async def build_saver_and_peer_probe(node: LocalNode, link: ClusterLink, board: 
     def first_address(peer: str) -> str | None:
         return next(iter(link.addresses_of(peer)), None)
 
-    checks = HealthCheckOrchestrator(
-        node.name,
-        own=lambda: LocalHealthInputs(board.health(), node.machine.resources),
-        members=lambda: node.state.members,
-        probe=HttpNodeProbe(first_address, link.basics.tls, link.find_tls_pin),
-        breaker=breaker,
-        clock=node.clock,
-    )
+    http_probe = HttpNodeProbe(first_address, link.basics.tls, link.find_tls_pin)
+    checks = HealthCheckOrchestrator(lambda: node.state.members, http_probe, breaker)
 
     async def probe_silent() -> None:
         node.status.probe_results = await checks.probe_silent(node.silent_nodes if node.is_leader else {})
