@@ -30,9 +30,7 @@ class LeaderSummary(StateRecord):
     unfit: Annotated[dict[Name, _Message], Field(max_length=NODES_MAX)] = Field(default_factory=dict)
     jobs: Annotated[dict[Name, JobProgress], Field(max_length=JOBS_MAX)] = Field(default_factory=dict)
     # The reason codes for `unfit`.
-    unfit_reasons: Annotated[dict[Name, Reason], Field(max_length=NODES_MAX)] = Field(
-        default_factory=dict, exclude_if=lambda reasons: not reasons
-    )
+    unfit_reasons: Annotated[dict[Name, Reason], Field(max_length=NODES_MAX)] = Field(default_factory=dict)
 
 
 def build_summary(

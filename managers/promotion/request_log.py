@@ -86,7 +86,7 @@ class RequestLog:
         return positions
 
     def remember_path(self, number: int, model_path: str) -> None:
-        """Remember a path across elections: clients of 0.3 submit a request again if its path changes."""
+        """Remember the path as it was sent, so that a ticket shows it even after an election."""
         self._paths.pop(number, None)
         self._paths[number] = model_path
         if len(self._paths) > ENTRIES_MAX:

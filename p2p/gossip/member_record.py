@@ -20,8 +20,7 @@ ADDRESS_BYTES_MAX = 261  # a host name and a port
 CODE_BYTES_MAX = 24  # size limit of `NodeMetadata.cause`
 DIGEST_BYTES_MAX = 32
 NUMBER_MAX = (1 << 62) - 1
-FIELDS = 14
-RESERVED = (False, 0, 0)  # unused fields
+FIELDS = 10
 
 type Sign = Callable[[bytes], bytes]
 type Verify = Callable[[str, bytes, bytes], bool]  # node, content, signature
@@ -91,7 +90,7 @@ def sign_record(
     """Make and sign a record. It has as many of the addresses as fit in RECORD_BYTES_MAX."""
     location = metadata.addresses, metadata.reach
     status = metadata.health, metadata.cause, metadata.manifest, metadata.champions
-    content: bytes = msgpack.packb((node, *identity, left, *location, *RESERVED, *status, ""))  # "" is reserved too
+    content: bytes = msgpack.packb((node, *identity, left, *location, *status))
     if SIGNATURE_BYTES + len(content) > RECORD_BYTES_MAX and metadata.addresses:
         return sign_record(node, identity, replace(metadata, addresses=metadata.addresses[:-1]), sign, left=left)
 
@@ -110,9 +109,9 @@ def parse_record(wire: bytes) -> SignedRecord:
     if len(wire) > RECORD_BYTES_MAX:
         raise FrameError(f"invalid member record: {len(wire)} bytes exceeds the size limit")
     fields = unpack_array(wire[SIGNATURE_BYTES:])
-    if len(fields) < FIELDS:
-        raise FrameError(f"invalid member record: too few fields ({len(fields)})")
-    node, epoch, incarnation, left, addresses, reach, _, _, _, health, cause, manifest, champions, _ = fields[:FIELDS]
+    if len(fields) != FIELDS:
+        raise FrameError(f"invalid member record: it has {len(fields)} fields instead of {FIELDS}")
+    node, epoch, incarnation, left, addresses, reach, health, cause, manifest, champions = fields
     if type(addresses) is not tuple or len(addresses) > ADDRESSES_MAX:
         raise FrameError("invalid member record: its address list is malformed or too long")
 

@@ -190,7 +190,7 @@ async def _wait_for_stop(server: NodeHttpServer, limits: NodeRunOptions, stop: S
     """Wait until the node should stop. Return True if it should only restart because its address has changed.
 
     It stops on a signal, when time is up, after the last champion, when a critical service has failed, when its
-    folder is gone, or when it was removed from its cluster or is too old for it.
+    folder is gone, or when it was removed from its cluster.
     """
     node = server.node
     stop_causes = [

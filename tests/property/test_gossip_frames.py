@@ -130,22 +130,6 @@ def test_a_record_comes_back_with_as_many_addresses_as_fit(node, identity, about
     assert record.metadata.addresses == about.addresses[: len(record.metadata.addresses)]
 
 
-def test_records_of_later_versions_are_understood():
-    record = sign_record("a", RecordVersion(1, 2), NodeMetadata(), lambda _: bytes(64))
-    later = msgpack.packb([*msgpack.unpackb(record.wire[64:]), "a new field"])
-    assert parse_record(bytes(64) + later).metadata == record.metadata
-
-
-def test_a_record_has_every_field_that_older_nodes_require():
-    record = sign_record("a", RecordVersion(1, 2), NodeMetadata(cause="disk", champions=b"c"), lambda _: bytes(64))
-    fields = msgpack.unpackb(record.wire[64:])
-    assert fields == ["a", 1, 2, False, [], 0, False, 0, 0, 0, "disk", b"", b"c", ""]
-    fields[6:9], fields[13] = [True, 2, 2], "draining"
-    assert parse_record(bytes(64) + msgpack.packb(fields)).metadata == record.metadata, (
-        "what they send in them is ignored"
-    )
-
-
 TABLE = GossipHarness("own", ["a", "b", "c"])
 
 

@@ -59,7 +59,7 @@ class PromotionController:
         self._find_blocker = blocker
         self.requested = set[str]()  # nets that had passed before a person submitted them
         self.refused = dict[str, str]()  # gauntlets that were passed but lead to no promotion, and why
-        self.outdated = set[str]()  # first gauntlets from before finalization, which have to be played again
+        self.outdated = set[str]()  # stored first gauntlets without ablations, which have to be played again
         self._missing_since = dict[str, float]()  # gauntlets that are not here yet, and since when
 
     @property

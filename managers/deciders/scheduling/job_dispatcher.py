@@ -395,7 +395,7 @@ class JobPlacer:
             barred_nodes += tuple(sorted(find_dedicated_trainers(self._state, self._settings)))
 
         # Skip the search if a job with the same needs has found no node.
-        # Each gauntlet excludes different nodes: the trainer of its candidate, and those that are too old for it.
+        # Each gauntlet excludes a different node: the trainer of its candidate.
         task = job.task.of if isinstance(job.task, GauntletPartTask) else job.task
         candidate = task.candidate if isinstance(task, GauntletTask) else ""
         needs = (f"{job.kind} {candidate}", job.cores, process_memory_bytes(job.task), barred_nodes)

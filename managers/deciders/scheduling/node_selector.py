@@ -113,7 +113,7 @@ class NodeSelector:
         return None if best is None or best.unfit else best.node
 
     def refusals(self, job: Job) -> Mapping[str, str]:
-        """The nodes that are not trusted with a job or too old for it, and why."""
+        """The nodes that are not trusted with a job, and why."""
         if job.kind not in TRUST_SETTINGS:
             return {}
         by_origin = {origin: self._trust.refusal_reason(origin, job.kind) for origin in NodeTrustOrigin}

@@ -4,7 +4,6 @@ GET  /cluster/voters                                      for users
 GET  /cluster/standing, /cluster/digests                  for other nodes
 GET  /cluster/watch?since=VERSION&wait=SECONDS&copied=N   later log records, or a snapshot (codec.py)
 GET  /cluster/watch?since=...&dump=VERSION&offset=N       the next part of a snapshot
-GET  /cluster/watch?...&zlib=1                            either of them, compressed
 POST /cluster/propose?version=N                           takes a command; returns its result, once applied here
 """
 
@@ -75,12 +74,10 @@ def watch_and_propose_handlers(
         snapshot_position = None
         if "dump" in request.query:
             snapshot_position = (snapshot_version, _parse_uint_param(request, "offset"))
-        wants_zlib = _parse_uint_param(request, "zlib")
 
         content = await feed.answer(WatchRequest(since, wait_s, snapshot_position))
-        if wants_zlib:
-            is_small = len(content) <= INLINE_BYTES_MAX
-            content = compress_once(content) if is_small else await asyncio.to_thread(compress_once, content)
+        is_small = len(content) <= INLINE_BYTES_MAX
+        content = compress_once(content) if is_small else await asyncio.to_thread(compress_once, content)
         return web.Response(body=content, content_type=OCTETS)
 
     async def propose(request: web.Request) -> web.Response:

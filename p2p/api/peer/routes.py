@@ -50,7 +50,6 @@ WATCH = (
     QueryParam("dump", "version of a snapshot that the caller has partly downloaded", number=True),
     QueryParam("offset", "number of bytes of that snapshot that the caller already has", number=True),
     QueryParam("copied", "version of the copy of the state on the caller's disk; 0: none", number=True),
-    QueryParam("zlib", "1: the caller can read compressed responses", number=True),
 )
 SHARD_PARAMS = (
     QueryParam("game", "only of this game"),

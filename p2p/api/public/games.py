@@ -72,7 +72,7 @@ class GameLookupApi:
 
     async def _list_recorded_games(self, request: web.Request) -> web.Response:
         query = parse_games_query(request, await parse_model_param(self._node, request))
-        if query.model is not None:  # other nodes may number their nets differently, or accept only digests
+        if query.model is not None:  # send the digest, so that all nodes look for the same net
             request = request.clone(rel_url=request.rel_url.update_query(model=query.model))
         own_page = json_or_raise(await self._play.request("games", **query._asdict()))
         if SENDER in request:

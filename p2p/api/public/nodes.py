@@ -4,7 +4,7 @@ Only the leader knows the machines of all nodes, so other nodes forward its resp
 they know.
 
 Each node stores two days of its own samples. The leader's record of heartbeats serves the overview of all machines, and
-stands in for a node that is down or too old to be queried.
+stands in for a node that is down.
 """
 
 import asyncio

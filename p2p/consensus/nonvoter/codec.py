@@ -4,7 +4,7 @@ A response is one of these lists:
 
     [RECORDS, version of the first record, records]
     [SNAPSHOT, version of the snapshot, its total size in bytes, offset of this part, the part]
-    [COMPRESSED, one of the above compressed with zlib]      only for non-voters that request it
+    [COMPRESSED, one of the above compressed with zlib]      if that is shorter
 
 Invalid or oversized data raises ValueError.
 """

@@ -76,7 +76,7 @@ class NonVoterTiming:
     """Timeouts and intervals in seconds."""
 
     wait_s: float = 15.0  # how long a voter holds a long poll that has no updates
-    # The first poll is shorter, in case the voter is too old for the cluster's schema and never catches up.
+    # The first poll of a voter is shorter, because its response clears the earlier failures from `write_problem`.
     first_wait_s: float = 2.0
     slack_s: float = 5.0  # extra time for a poll's response to arrive
     snapshot_s: float = 60.0  # time limit for each further part of a snapshot
@@ -387,7 +387,6 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
         return True
 
     async def _fetch_updates(self, voter: str, path: str, timeout_s: float) -> RecordBatch | WatchSnapshotChunk:
-        path += "&zlib=1"
         content = await self._calls.request(voter, "GET", path, timeout_s=timeout_s, bytes_max=RESPONSE_BYTES_MAX)
         return decode_response(content)
 

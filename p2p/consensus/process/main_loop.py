@@ -207,7 +207,7 @@ class VoterRunner:
                 async with asyncio.timeout(max(TICK_S, self._raft.next_tick_in_s)):
                     await self._due.wait()
             self._due.clear()
-            for effect in self._drop_outdated_peers(self._raft.tick()):
+            for effect in self._raft.tick():
                 self._execute_effect(effect)
             if self._behind and not self._pipe.unread_bytes:
                 self._resend_state_to_control()
@@ -249,10 +249,6 @@ class VoterRunner:
 
     # ---- effects ----
 
-    def _drop_outdated_peers(self, effects: list[RaftEffect]) -> list[RaftEffect]:
-        """Disconnect the voters that are too old for the log, before any of these effects reaches them."""
-        return effects
-
     def _execute_effect(self, effect: RaftEffect) -> None:
         if isinstance(effect, SendToPeer):
             self.links.send(effect.peer, effect.frame)
@@ -278,7 +274,7 @@ class VoterRunner:
         """Send the whole state again once the control process reads again. It skips what it has already applied."""
         self._behind = False
         logger.warning("the control process had stopped reading; resending the full state")
-        for effect in self._drop_outdated_peers(self._raft.tick_with_full_replay()):
+        for effect in self._raft.tick_with_full_replay():
             if isinstance(effect, SendToPeer):
                 self.links.send(effect.peer, effect.frame)
             else:

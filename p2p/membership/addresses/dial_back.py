@@ -165,7 +165,7 @@ async def merge_dial_back_results(requests: Iterable[Awaitable[DialBackResponse]
     for response in await asyncio.gather(*requests, return_exceptions=True):
         if isinstance(response, DialBackResponse):
             address_lists.append(response.addresses)
-        elif not isinstance(response, RingriftError):  # which means: unreachable, busy, or too old for dial-back
+        elif not isinstance(response, RingriftError):  # which means: unreachable or busy
             raise response
     return rank_by_frequency(address_lists) if address_lists else None
 

@@ -97,7 +97,7 @@ class OwnAddressMonitor:
         reached = await merge_dial_back_results(self._request_dial_back(member, request) for member in members)
 
         self._is_confirmed = bool(set(reached or ()) & set(own_record.addresses))
-        if reached is None:  # no member could run the check, perhaps because they are starting or too old
+        if reached is None:  # no member could run the check, perhaps because they are starting
             self._silence = min(HEALTHY_SKIPS, self._silence + 1)
             self._skips_left = self._silence
             return

@@ -149,7 +149,7 @@ class DivergenceChecker:
                     del digests[min(digests)]
 
     async def _fetch_digests(self, node: str) -> Mapping[int, str]:
-        """Return another node's digests by version. They are empty if it does not respond or is too old."""
+        """Return another node's digests by version. They are empty if it does not respond."""
         try:
             request = self._calls.request(node, "GET", DIGESTS_ROUTE, timeout_s=REQUEST_S, bytes_max=RESPONSE_BYTES_MAX)
             response = StateDigests.model_validate_json(await request)

@@ -286,7 +286,7 @@ def frames(rng: Random, node: str, sign: Callable[[str, bytes], bytes]) -> Itera
         epoch, incarnation, about = number(1), number(1), rng.choice((node, node, "v", "h", "x" * 200, "", "nobody"))
         record = msgpack.packb(
             (about, epoch, incarnation, rng.choice((False, True)), rng.choice(((), ("w:1",) * 8, ("x" * 300,))),
-             number(0), False, number(0), number(1), number(0), rng.choice(("", "disk", "x" * 99)), b"", b"", "")
+             number(0), number(0), rng.choice(("", "disk", "x" * 99)), b"", b"")
         )  # fmt: skip
         suspecters = tuple(number(7) for _ in range(rng.randrange(10)))
         rumour = (

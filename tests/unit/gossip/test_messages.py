@@ -29,8 +29,8 @@ FIELDS = msgpack.unpackb(record("a").wire[SIGNATURE_BYTES:])
         pytest.param(3, [1], id="left"),
         pytest.param(4, ["a:1", ["a:1"] * 9], id="addresses"),
         pytest.param(5, [9], id="reach"),
-        pytest.param(11, ["text", bytes(33)], id="manifest"),
-        pytest.param(13, [bytes(RECORD_BYTES_MAX)], id="total size"),
+        pytest.param(8, ["text", bytes(33)], id="manifest"),
+        pytest.param(9, [bytes(RECORD_BYTES_MAX)], id="total size"),
     ],
 )
 def test_a_record_with_an_invalid_field_is_refused(index, values):
@@ -40,7 +40,7 @@ def test_a_record_with_an_invalid_field_is_refused(index, values):
             parse_record(bytes(SIGNATURE_BYTES) + msgpack.packb(fields))
 
 
-@pytest.mark.parametrize("content", [FIELDS[:-1], 7])
+@pytest.mark.parametrize("content", [FIELDS[:-1], [*FIELDS, 0], 7])
 def test_a_record_must_be_an_array_of_all_fields(content):
     with pytest.raises(FrameError):
         parse_record(bytes(SIGNATURE_BYTES) + msgpack.packb(content))

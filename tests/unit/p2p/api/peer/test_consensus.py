@@ -15,7 +15,7 @@ from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import CommandEnvelope, CommandPayload, HaltAll, Join, RemoveMember, encode
 from managers.state.state_machine import StateMachine
 from p2p.api.peer.consensus import WAIT_MAX_S, watch_and_propose_handlers
-from p2p.consensus.nonvoter.codec import COMPRESSED, SNAPSHOT, decode_response
+from p2p.consensus.nonvoter.codec import COMPRESSED, decode_response
 from p2p.consensus.nonvoter.polling_replica import NonVoterConsensus, NonVoterTiming
 from p2p.consensus.nonvoter.watch_feed import WatchFeed, WatchRequest
 from p2p.transport.client.signed_calls import CallRefusedError, SignedClient
@@ -133,15 +133,14 @@ def test_a_voter_whose_clock_missed_a_sleep_accepts_a_command_with_the_time_of_i
     asyncio.run(body())
 
 
-def test_only_followers_that_ask_for_it_get_compressed_responses():
-    async def body() -> list[bytes]:
+def test_a_snapshot_is_sent_compressed():
+    async def body() -> bytes:
         async with voter() as (_, calls):
-            paths = ("/cluster/watch", "/cluster/watch?zlib=1")
-            return [await calls.request("v", "GET", path, timeout_s=DEADLINE_S, bytes_max=1 << 20) for path in paths]
+            return await calls.request("v", "GET", "/cluster/watch", timeout_s=DEADLINE_S, bytes_max=1 << 20)
 
-    plain, compressed = asyncio.run(body())
-    assert (msgpack.unpackb(plain)[0], msgpack.unpackb(compressed)[0]) == (SNAPSHOT, COMPRESSED)
-    assert decode_response(compressed) == decode_response(plain)
+    content = asyncio.run(body())
+    assert msgpack.unpackb(content)[0] == COMPRESSED
+    assert decode_response(content).version == 3
 
 
 def test_a_compressed_response_that_is_damaged_nested_or_too_large_is_refused():

@@ -661,7 +661,7 @@ def test_polls_keep_their_distance_and_only_the_first_one_to_a_voter_is_short():
     run_threadless(group.follow())
     polls = [(call.node, call.at, parse_qs(call.path)["wait"]) for call in group.calls[1:]]
     assert polls == [("v1", 0.5, ["15"]), ("v1", 1, ["15"]), ("v2", 1, ["2"])]
-    assert all(call.timeout_s > 15 and "zlib=1" in call.path for call in group.calls)
+    assert all(call.timeout_s > 15 for call in group.calls)
 
 
 def test_a_proposal_gives_each_voter_a_limited_part_of_its_time_and_lists_their_failures():
