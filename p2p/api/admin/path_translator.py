@@ -1,20 +1,17 @@
-"""Translates file paths and version numbers of this node in commands that it forwards, and in the leader's responses.
+"""Translates file paths of this node in commands that it forwards, and in the leader's responses.
 
 `model_path` names a file under `models/` of the node that received the command. The leader gets the digest of the file
-instead, as `versions/DIGEST.pth`, and fetches the net from this node. A version is sent as a digest too, because
-the leader may number its nets differently. In responses, paths become those of this node.
+instead, as `versions/DIGEST.pth`, and fetches the net from this node. In responses, paths become those of this node.
 """
 
-import asyncio
 import json
 import re
 from collections.abc import Mapping
 from pathlib import Path
 
-from pydantic import BaseModel, ValidationError
+from pydantic import ValidationError
 
 from managers.promotion.net_importer import VERSION, model_path_for_digest
-from managers.promotion.net_versions import NetVersionResolver
 from managers.promotion.records import PromotionTicket, RollbackResult
 from managers.promotion.request_tickets import ticket_number
 from p2p.api.admin.champions import (
@@ -25,7 +22,7 @@ from p2p.api.admin.champions import (
 from p2p.api.leader_forwarder import ForwardedBodyRewriters
 from p2p.api.node_facade import NodeFacade
 from p2p.api.schemas.nets import AddNetRequest
-from p2p.api.schemas.requests import DistributeRequest, PromoteRequest, RollbackRequest
+from p2p.api.schemas.requests import DistributeRequest, PromoteRequest
 from p2p.api.schemas.responses import PromotionsResponse
 from p2p.exchange.file_catalogue import FileCatalogue
 from p2p.transport.server.error_responses import parse_json_body
@@ -53,7 +50,7 @@ class NetPathTranslator:
             "GET /admin/promote/{number}": ForwardedBodyRewriters(response=localize),
             "POST /admin/distribute-model": ForwardedBodyRewriters(self._rewrite_distribute_body, localize),
             "POST /admin/models": ForwardedBodyRewriters(self._rewrite_add_net_body),
-            "POST /admin/rollback": ForwardedBodyRewriters(self._rewrite_rollback_body, localize),
+            "POST /admin/rollback": ForwardedBodyRewriters(response=self._localize_rollback),
         }
 
     # ---- requests ----
@@ -87,40 +84,26 @@ class NetPathTranslator:
         self._catalogue.add_unlisted_file(sha256, path)
         return model_path_for_digest(sha256)
 
-    async def _rewrite_rollback_body(self, content: bytes) -> bytes:
-        body = parse_json_body(content, RollbackRequest, lenient=True)
-        version_resolver = await self._load_version_numbers(str(ConfigKey.parse(body.game)))
-        sha256 = version_resolver.resolve_digest(body.to_version, body.to_sha256)
-        return patch_json(content, {"to_version": None, "to_sha256": sha256})
-
-    async def _load_version_numbers(self, game: str) -> NetVersionResolver:
-        return await asyncio.to_thread(NetVersionResolver, self._node.state.learner(game), self._installer.registry)
-
     # ---- responses ----
 
     async def _localize_response_paths(self, content: bytes) -> bytes:
-        """Put this node's paths and version numbers into a ticket or the result of a rollback."""
-        ticket = try_parse_response(content, PromotionTicket)
-        if ticket is not None:
-            return (await self._localize_ticket_paths(ticket, INSTALL_S)).model_dump_json().encode()
-
-        result = try_parse_response(content, RollbackResult)
-        if result is None:
+        """Put this node's paths into a ticket."""
+        try:
+            ticket = PromotionTicket.model_validate_json(content)
+        except ValidationError:  # the plan of a dry run, or the nodes that have installed a champion
             return content
-        version_resolver = await self._load_version_numbers(result.model_id)
-        local_fields = {
-            "from_version": version_resolver.generations.get(result.from_sha256 or ""),
-            "to_version": version_resolver.generations.get(result.to_sha256 or ""),
-            "canonical_path": await self._installer.wait_installed(result.model_id, result.to_sha256 or "", INSTALL_S),
-        }
+        return (await self._localize_ticket_paths(ticket, INSTALL_S)).model_dump_json().encode()
+
+    async def _localize_rollback(self, content: bytes) -> bytes:
+        result = RollbackResult.model_validate_json(content)
+        sha256 = result.to_sha256 or ""
+        local_fields = {"canonical_path": await self._installer.wait_installed(result.model_id, sha256, INSTALL_S)}
         if result.success:
-            local_fields["failure_reason"] = self._installer.describe_failure(result.model_id, result.to_sha256 or "")
+            local_fields["failure_reason"] = self._installer.describe_failure(result.model_id, sha256)
         return result.model_copy(update=local_fields).model_dump_json().encode()
 
     async def _localize_ticket_list(self, content: bytes) -> bytes:
-        response = try_parse_response(content, PromotionsResponse)
-        if response is None:
-            return content
+        response = PromotionsResponse.model_validate_json(content)
         tickets = tuple([await self._localize_ticket_paths(ticket, 0.0) for ticket in response.requests])
         return response.model_copy(update={"requests": tickets}).model_dump_json().encode()
 
@@ -149,11 +132,3 @@ def patch_json(content: bytes, changes: Mapping[str, object]) -> bytes:
     """Change some fields of a JSON body. A value of None removes the field."""
     fields = {**json.loads(content), **changes}
     return json.dumps({name: value for name, value in fields.items() if value is not None}).encode()
-
-
-def try_parse_response[ResponseT: BaseModel](content: bytes, schema: type[ResponseT]) -> ResponseT | None:
-    """Parse a response. Returns None if it does not match the schema."""
-    try:
-        return schema.model_validate_json(content)
-    except ValidationError:
-        return None

@@ -1,4 +1,4 @@
-"""Orders that a follower hands on: its files and versions travel by digest, and come back under its own names."""
+"""Orders that a follower hands on: its files travel by digest, and come back under its own names."""
 
 import json
 import time
@@ -19,7 +19,6 @@ from p2p.api.leader_forwarder import FORWARDED_BY, ForwardedBodyRewriters
 from p2p.exchange.file_catalogue import FileCatalogue
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.commands.net import export_net_file
-from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
 from tests.support.builders.cluster_state import GAME
 from tests.support.nodes.lone_node import build_facade
@@ -66,30 +65,17 @@ def test_the_leader_is_told_the_digest_of_a_file_and_may_fetch_it(tmp_path: Path
     asked(tmp_path, nets[:1], ask, serving=False)
 
 
-def test_a_version_of_this_node_travels_as_its_digest(tmp_path: Path, nets: list[SavedNet]):
+def test_the_result_of_a_rollback_does_not_name_the_file_of_the_leader(tmp_path: Path, nets: list[SavedNet]):
     async def ask(_client: Client, pipeline: Pipeline) -> None:
         translation = follower(pipeline)[1]["POST /admin/rollback"]
-        order = await told(translation, {"model_id": GAME, "to_version": 1, "reason": "weak"})
-        assert order == {"model_id": GAME, "to_sha256": nets[0].sha256, "reason": "weak"}
-        with pytest.raises(RulesError, match="no former champion with version 9"):
-            await told(translation, {"model_id": GAME, "to_version": 9})
         result = RollbackResult(
             model_id=GAME, success=True, from_version=7, from_sha256=nets[1].sha256, to_version=8,
             to_sha256=nets[0].sha256, canonical_path="/of/the/leader",
         )  # fmt: skip
         answer = RollbackResult.model_validate_json(await translation.response(result.model_dump_json().encode()))
-        assert (answer.from_version, answer.to_version, answer.canonical_path) == (2, 1, None)
+        assert (answer.from_version, answer.to_version, answer.canonical_path) == (7, 8, None)
 
     asked(tmp_path, nets, ask)
-
-
-def test_an_impossible_rollback_is_left_for_the_leader_to_refuse(tmp_path: Path, nets: list[SavedNet]):
-    async def scenario(_client: Client, pipeline: Pipeline) -> None:
-        translation = follower(pipeline)[1]["POST /admin/rollback"]
-        for target, digest in (({"to_version": 2}, nets[1].sha256), ({"to_sha256": ABSENT}, ABSENT)):
-            assert await told(translation, {"model_id": GAME, **target}) == {"model_id": GAME, "to_sha256": digest}
-
-    asked(tmp_path, nets, scenario)
 
 
 def test_answers_name_the_files_of_the_node_that_was_asked(tmp_path: Path, nets: list[SavedNet]):
