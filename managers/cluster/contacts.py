@@ -52,16 +52,6 @@ class GossipView(Protocol):
         """Return the latest observation of each other member, by name."""
 
 
-class NoGossip:
-    """The gossip of a node that takes no part in it."""
-
-    is_cut_off = False
-
-    def member_observations(self) -> Mapping[str, GossipObservation]:
-        """Return no observations."""
-        return {}
-
-
 class ContactTracker:
     """Tracks when each session of a member was last heard."""
 

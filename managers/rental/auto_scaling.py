@@ -15,11 +15,10 @@ from managers.rental.ledger_updates import FORGIVEN_S, host_key
 from managers.rental.limits import budget_runway_s, exceeds_limit, order_runway_s
 from managers.rental.offer_ranking import MatchedOffer, rank_offers
 from managers.rental.proof.verdict import explain_plan_hold
-from managers.rental.provider import MachineOffer
 from managers.rental.traffic_costs import TrafficCostMeter
 from managers.rental.useful_machines import PROBES
 from ringrift_core.backoff import backoff_s
-from ringrift_core.config.rental_section import MachineRequest, RentalSettings
+from ringrift_core.config.rental_section import RentalSettings
 from ringrift_core.units import HOUR_S
 
 LISTED_S = 180.0  # renting needs a machine list at most this old, plus the time for two listings
@@ -137,10 +136,6 @@ class AutoScaler:
         )
         can_resume = cluster.work and budget_runway_s(ledger) > order_runway_s(self._settings, len(ledger.rentals))
         return list(draining) if can_resume and ledger.end is None else []
-
-    def offer_rejection_reason(self, ledger: Ledger, request: MachineRequest, offer: MachineOffer, now: float) -> str:
-        """Why an offer is not taken; "" if it may be."""
-        return self.best_offer(ledger, [MatchedOffer(request, offer)], now)[1]
 
     def _plan_violation(self, ledger: Ledger, totals: _PlanUsageTotals, choice: MatchedOffer) -> str:
         plan = ledger.plan

@@ -68,11 +68,6 @@ class FindingRow(StateRecord):
     advice: Line = ""
     node: str = ""
 
-    @property
-    def text_with_advice(self) -> str:
-        """The text and the advice."""
-        return join_clauses(self.text, self.advice)
-
 
 class WaitReasonRow(StateRecord):
     """An entry of `waits`."""

@@ -19,11 +19,6 @@ def count_with_noun(count: int, noun: str) -> str:
     return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
-def spell_count_with_noun(count: int, noun: str) -> str:
-    """Write a count as a word, followed by its noun: `one machine`, `seven machines`."""
-    return f"{spell_number(count)} {noun}{'' if count == 1 else 's'}"
-
-
 def upper_first(text: str) -> str:
     """Capitalize the first letter. Use it only for text that begins with a word, not with a name."""
     return text[:1].upper() + text[1:]

@@ -412,7 +412,7 @@ class TrainingSession:
 
         Raises StorageError if the existing file describes a different run.
         """
-        settings = self._spec.model_dump(mode="json", exclude={*run_folder.CHANGEABLE_FIELDS, "rival"})
+        settings = self._spec.model_dump(mode="json", exclude=set(run_folder.CHANGEABLE_FIELDS))
         settings["net_version"] = NET_VERSION
         fields = {
             "form": "ringrift.run/1",

@@ -7,7 +7,7 @@ manifest is complete; files that a killed writer leaves have none and are ignore
 """
 
 import hashlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -50,20 +50,8 @@ class Shard:
 
         Raises ShardError if a game does not replay.
         """
-        return self._build_samples(self.replayer(), first, len(self) if last is None else last)
-
-    def iter_sample_batches(self, games: int) -> Iterator[Samples]:
-        """Yield the training samples of all games, `games` games at a time.
-
-        Raises ShardError if one does not replay.
-        """
-        if games < 1:
-            raise InvariantError("a batch of samples needs at least one game")
         replayer = self.replayer()
-        for first in range(0, len(self), games):
-            yield self._build_samples(replayer, first, min(first + games, len(self)))
-
-    def _build_samples(self, replayer: ShardReplayer, first: int, last: int) -> Samples:
+        last = len(self) if last is None else last
         if not 0 <= first <= last <= len(self):
             raise InvariantError(f"games {first} to {last} are outside a shard of {len(self)} games")
         try:

@@ -105,11 +105,6 @@ def bundled_net_wait(state: ClusterState, game: str, settings: Settings) -> Cond
     return wait_condition(game, "selfplay", "the bundled net is being installed")
 
 
-def find_related_champion(state: ClusterState, game: str) -> tuple[str, str] | None:
-    """Return the configuration and digest of the best champion to adapt to `game`, or None if there is none."""
-    return next(iter(list_related_champions(state, game)), None)
-
-
 def list_related_champions(state: ClusterState, game: str) -> list[tuple[str, str]]:
     """List the configurations and digests of the champions that are worth adapting to `game`, the best first.
 

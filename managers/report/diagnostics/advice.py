@@ -106,11 +106,6 @@ def is_starting_from_scratch(status: NodeStatus) -> bool:
     return any(player in NET_FREE_EVALUATORS for player in players)
 
 
-def build_advice_rows(status: NodeStatus, machines: Sequence[NodeRow] = ()) -> tuple[AdviceRow, ...]:
-    """Build the rows for everything that is wrong, the most costly first."""
-    return tuple(entry.row for entry in list_problems(status, machines))
-
-
 def count_advice_kinds(status: NodeStatus) -> Counter[str]:
     """Count the rows of advice by kind."""
     return Counter(entry.kind for entry in list_problems(status))

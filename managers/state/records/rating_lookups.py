@@ -83,19 +83,3 @@ def elo_at_promotion(learner: Learner, sha256: str | None, seq: int | None = Non
         reign for reign in reversed(learner.reigns) if reign.sha256 == sha256 and (seq is None or reign.seq <= seq)
     )
     return next((reign.elo for reign in reigns if reign.elo is not None), None)
-
-
-def search_adjusted_elo(learner: Learner) -> float | None:
-    """The latest rated champion's Elo, without what it owes to a change of the search version or of the scale."""
-    ratings = learner.ladder_ratings
-    on_ladder = [ratings[reign.sha256].elo for reign in learner.reigns if reign.sha256 in ratings]
-    old_reign = next((reign for reign in reversed(learner.reigns) if reign.elo is not None), None)
-    if old_reign is None or old_reign.elo is None:
-        return on_ladder[-1] if on_ladder else None
-
-    old_elo = old_reign.elo - (learner.search_gain if old_reign.search == learner.rated_search else 0.0)
-    if not on_ladder:
-        return old_elo
-    # Add the gain on the ladder since the champion that has both ratings, or else since the first one on the ladder.
-    joint_elo = ratings[old_reign.sha256].elo if old_reign.sha256 in ratings else on_ladder[0]
-    return old_elo + on_ladder[-1] - joint_elo

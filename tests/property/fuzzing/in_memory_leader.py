@@ -11,7 +11,6 @@ from contextlib import asynccontextmanager
 from types import FrameType, SimpleNamespace
 from typing import Any
 
-from managers.cluster.contacts import NoGossip
 from managers.cluster.heartbeat_table import reported_capacities
 from managers.cluster.membership import Membership
 from managers.deciders.decision import Decision
@@ -53,6 +52,7 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError, StorageError
 from tests.support.nodes.in_process_mesh import CLUSTER, node_key
 from tests.support.nodes.lone_node import StubNode
+from tests.support.nodes.no_gossip import NoGossip
 
 GAME = "hex8_2p"
 BEGAN_AT = 1.7e9

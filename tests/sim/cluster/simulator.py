@@ -18,7 +18,7 @@ from functools import partial
 
 import numpy as np
 
-from managers.cluster.contacts import ContactTracker, NoGossip
+from managers.cluster.contacts import ContactTracker
 from managers.cluster.unreliable_members import UnreliableMemberTracker
 from managers.deciders.decision import Decision
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
@@ -63,6 +63,7 @@ from tests.sim.cluster.nets import NetPlacement
 from tests.sim.cluster.shards import ShardPlacement
 from tests.sim.cluster.timeline import Timeline
 from tests.sim.cluster.verification import Verification
+from tests.support.nodes.no_gossip import NoGossip
 
 BEGAN_AT = 1.7e9  # unix seconds at virtual time 0
 LOOK_S = 30.0  # between two looks of a decider that nobody wakes

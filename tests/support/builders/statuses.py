@@ -1,5 +1,9 @@
 """Builds cluster statuses without a cluster."""
 
+from collections.abc import Sequence
+
+from managers.report.diagnostics.advice import list_problems
+from managers.report.diagnostics.advice_records import AdviceRow
 from managers.report.diagnostics.problems import derive_conditions
 from managers.report.node_status import StatusInputs, build_node_status
 from managers.report.status_lists import CANONICAL, FINDING_KINDS
@@ -87,3 +91,8 @@ def list_findings(status: NodeStatus):
             game=row.game,
             subject=str(index),
         )
+
+
+def build_advice_rows(status: NodeStatus, machines: Sequence[NodeRow] = ()) -> tuple[AdviceRow, ...]:
+    """The rows for everything that is wrong, without the limit of `build_advice`."""
+    return tuple(entry.row for entry in list_problems(status, machines))

@@ -3,7 +3,6 @@
 from types import SimpleNamespace
 from typing import Any
 
-from managers.cluster.contacts import NoGossip
 from managers.files.shard_table import ShardTable
 from managers.jobs.game_counts import GameCountReporter
 from managers.local_node import LocalNode, NodeSession
@@ -18,6 +17,7 @@ from managers.state.commands import CommandPayload
 from managers.state.ports import NO_INPUTS, Launcher, LeaderAwareConsensus
 from p2p.api.node_facade import NodeFacade
 from ringrift_core.config.schema import Settings
+from tests.support.nodes.no_gossip import NoGossip
 
 
 class NoSharedFiles:

@@ -127,12 +127,9 @@ def arrays(samples) -> dict[str, np.ndarray]:
 
 def test_batches_are_the_same_rows_in_parts(tmp_path):
     shard = read_shard(write_shard(tmp_path, played_games(count=5), shard_metadata()))
-    whole, parts = shard.samples(), list(shard.iter_sample_batches(2))
-    assert len(parts) == 3
+    whole, parts = shard.samples(), [shard.samples(first, last) for first, last in ((0, 2), (2, 4), (4, 5))]
     for name, array in arrays(whole).items():
         np.testing.assert_array_equal(np.concatenate([getattr(part, name) for part in parts]), array)
     np.testing.assert_array_equal(np.concatenate([part.legal.ids for part in parts]), whole.legal.ids)
-    with pytest.raises(InvariantError):
-        next(shard.iter_sample_batches(0))
     with pytest.raises(InvariantError):
         shard.samples(0, 6)

@@ -2,9 +2,10 @@
 
 import pytest
 
-from managers.cluster.contacts import ContactTracker, GossipObservation, NoGossip
+from managers.cluster.contacts import ContactTracker, GossipObservation
 from p2p.auth.access_tokens import make_view_token
 from tests.support.builders.cluster_state import StateBuilder
+from tests.support.nodes.no_gossip import NoGossip
 
 
 class FakeGossip:

@@ -1,5 +1,6 @@
 """A ledger step by step, for tests of the rules of renting."""
 
+from managers.rental.auto_scaling import AutoScaler
 from managers.rental.cluster_view import ClusterView, RentedNodeActivity
 from managers.rental.ledger import Ledger, Rental, RentalPhase
 from managers.rental.ledger_updates import (
@@ -10,6 +11,7 @@ from managers.rental.ledger_updates import (
 )
 from managers.rental.limits import release_over_limits
 from managers.rental.machine_health import update_rental_phases
+from managers.rental.offer_ranking import MatchedOffer
 from managers.rental.provider import ListedMachine, MachineOffer, MachineStatus
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan, RentalSettings
 
@@ -87,3 +89,10 @@ class LedgerHarness:
         """None: it is gone."""
         rental = self.ledger.rentals.get(name)
         return None if rental is None else rental.phase
+
+
+def offer_rejection_reason(
+    scaler: AutoScaler, ledger: Ledger, request: MachineRequest, offer: MachineOffer, now: float
+) -> str:
+    """Why an offer is not taken; "" if it may be."""
+    return scaler.best_offer(ledger, [MatchedOffer(request, offer)], now)[1]

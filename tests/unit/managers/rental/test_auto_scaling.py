@@ -9,7 +9,7 @@ from managers.rental.ledger_updates import machine_type, record_order_refused
 from managers.rental.offer_ranking import MatchedOffer, rank_offers
 from managers.rental.traffic_costs import TrafficCostMeter, TrafficPrice
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
-from tests.unit.managers.rental.ledger_harness import HOUR, PLAN, WISH, LedgerHarness
+from tests.unit.managers.rental.ledger_harness import HOUR, PLAN, WISH, LedgerHarness, offer_rejection_reason
 from tests.unit.managers.rental.ledger_records import (
     NOW,
     build_ledger,
@@ -72,11 +72,11 @@ def test_nothing_is_rented_while(changes, why):
 def test_an_offer_is_not_taken_unless_the_machines_there_are_known():
     it = LedgerHarness()
     decider = scaling(it)
-    assert "not listed yet" in decider.offer_rejection_reason(it.ledger, WISH, it.offer(), it.now)
+    assert "not listed yet" in offer_rejection_reason(decider, it.ledger, WISH, it.offer(), it.now)
     it.list()
-    assert decider.offer_rejection_reason(it.ledger, WISH, it.offer(), it.now) == ""
+    assert offer_rejection_reason(decider, it.ledger, WISH, it.offer(), it.now) == ""
     it.later(181)
-    assert "cannot list" in decider.offer_rejection_reason(it.ledger, WISH, it.offer(), it.now)
+    assert "cannot list" in offer_rejection_reason(decider, it.ledger, WISH, it.offer(), it.now)
 
 
 def test_an_offer_is_not_taken_against_the_plan():
@@ -85,11 +85,13 @@ def test_an_offer_is_not_taken_against_the_plan():
     it.rent("bb", price=0.8)
     it.list()
     decider, wish = scaling(it), MachineRequest(provider="vast", max_nodes=2)
-    assert "2.20 dollars per hour (maximum 2)" in decider.offer_rejection_reason(it.ledger, WISH, it.offer(0.4), it.now)
-    assert "too expensive" in decider.offer_rejection_reason(it.ledger, WISH, it.offer(1.1), it.now)
-    assert "2 machines of this kind" in decider.offer_rejection_reason(it.ledger, wish, it.offer(0.1), it.now)
+    assert "2.20 dollars per hour (maximum 2)" in offer_rejection_reason(
+        decider, it.ledger, WISH, it.offer(0.4), it.now
+    )
+    assert "too expensive" in offer_rejection_reason(decider, it.ledger, WISH, it.offer(1.1), it.now)
+    assert "2 machines of this kind" in offer_rejection_reason(decider, it.ledger, wish, it.offer(0.1), it.now)
     poor = it.ledger.model_copy(update={"plan": PLAN.model_copy(update={"budget_dollars": 1.5})})
-    assert "budget is too small" in decider.offer_rejection_reason(poor, WISH, it.offer(0.1), it.now)
+    assert "budget is too small" in offer_rejection_reason(decider, poor, WISH, it.offer(0.1), it.now)
 
 
 @pytest.mark.parametrize(
@@ -99,7 +101,7 @@ def test_a_host_where_a_machine_did_not_start_is_left_out_for_an_hour_then_for_a
     it = LedgerHarness()
     it.list()
     bad = {"vast/h1": BadHost(failures=failures, at=it.now - hours * HOUR)}
-    why = scaling(it).offer_rejection_reason(it.ledger.model_copy(update={"bad_hosts": bad}), WISH, it.offer(), it.now)
+    why = offer_rejection_reason(scaling(it), it.ledger.model_copy(update={"bad_hosts": bad}), WISH, it.offer(), it.now)
     assert (why == "") == is_taken
 
 
@@ -109,7 +111,7 @@ def test_a_provider_that_wants_a_person_is_left_alone_for_a_while():
     it.list()
     it.ledger = record_order_refused(it.ledger, name, it.now, closed="no money")
     assert (
-        scaling(it).offer_rejection_reason(it.ledger, WISH, it.offer(), it.now)
+        offer_rejection_reason(scaling(it), it.ledger, WISH, it.offer(), it.now)
         == "vast is rejecting new rentals: no money"
     )
 

@@ -9,7 +9,7 @@ from managers.rental.machine_health import extend_deadlines_after_pause, update_
 from managers.rental.provider import MachineStatus
 from managers.rental.traffic_costs import TrafficCostMeter, TrafficPrice
 from ringrift_core.config.rental_section import RentalSettings
-from tests.unit.managers.rental.ledger_harness import HOUR, WISH, LedgerHarness
+from tests.unit.managers.rental.ledger_harness import HOUR, WISH, LedgerHarness, offer_rejection_reason
 from tests.unit.managers.rental.ledger_records import NOW, build_ledger, build_rental, list_phases
 
 
@@ -124,7 +124,7 @@ def test_a_machine_that_fails_verification_ends_at_once_and_its_host_is_avoided(
     assert it.phase(name) is RentalPhase.ENDING
     it.later(10 * HOUR)
     it.list()
-    assert "were faulty" in AutoScaler(it.settings).offer_rejection_reason(it.ledger, WISH, it.offer(), it.now)
+    assert "were faulty" in offer_rejection_reason(AutoScaler(it.settings), it.ledger, WISH, it.offer(), it.now)
 
 
 @pytest.mark.parametrize("timer", ["since", "heard_at", "worked_at", "gpu_idle_since"])

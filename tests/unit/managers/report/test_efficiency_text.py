@@ -3,12 +3,12 @@
 from rich.console import Console
 
 from managers.cluster.usage_records import WasteCause
-from managers.report.diagnostics.advice import build_advice_rows
 from managers.report.explanations import BOTTLENECKS
 from managers.state.printable_line import LINE_MAX
 from p2p.api.prometheus_collector import render_metrics
 from p2p.cli.node_commands.status import render_node_status
 from tests.support.builders.rented_fleet import MeteredFleet
+from tests.support.builders.statuses import build_advice_rows
 from tests.tidy import ROOT
 
 

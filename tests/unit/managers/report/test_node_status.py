@@ -15,7 +15,6 @@ from managers.jobs.progress_summary import JobProgress, ProgressMetrics
 from managers.machine.gpu_probe import Gpu, GpuSnapshot
 from managers.machine.resource_monitor import ResourceSnapshot
 from managers.promotion.installer import champion_file_condition
-from managers.report.diagnostics.advice import build_advice_rows
 from managers.report.diagnostics.problems import RENTAL_ENDED
 from managers.report.learning.listings import list_model_rows
 from managers.report.node_status import JobActivity, StatusInputs, build_node_status, select_listed_peers
@@ -53,7 +52,7 @@ from tests.support.builders.cluster_state import (
     single_node,
 )
 from tests.support.builders.settings import build_settings
-from tests.support.builders.statuses import PLAIN, game_status, node_row
+from tests.support.builders.statuses import PLAIN, build_advice_rows, game_status, node_row
 from tests.unit.managers.deciders.snapshots import (
     make_ended_job,
     make_gauntlet,

@@ -9,7 +9,7 @@ from managers.report.text_format import (
     format_eta_range,
     format_since,
     join_names,
-    spell_count_with_noun,
+    spell_number,
 )
 
 NOON = 1_766_232_000.0  # 20 December 2025
@@ -44,9 +44,7 @@ def test_lists_and_counts():
     assert [join_names(["a"]), join_names(["a", "b"]), join_names("abc"), join_names("abcde")] == [
         "a", "a and b", "a, b and c", "a, b, c and 2 more",
     ]  # fmt: skip
-    assert spell_count_with_noun(1, "machine") == "one machine"
-    assert spell_count_with_noun(7, "machine") == "seven machines"
-    assert spell_count_with_noun(1200, "game") == "1,200 games"
+    assert [spell_number(count) for count in (1, 7, 1200)] == ["one", "seven", "1,200"]
 
 
 def test_a_sentence_ends_and_keeps_names_as_they_are():

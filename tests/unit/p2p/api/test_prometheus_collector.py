@@ -3,7 +3,6 @@
 from prometheus_client.parser import text_string_to_metric_families
 
 from managers.machine.resource_monitor import ResourceSnapshot
-from managers.report.diagnostics.advice import build_advice_rows
 from managers.report.node_status import StatusInputs, build_node_status
 from managers.report.status_records import NodeStatus
 from managers.runtime.duties import DutyStatus
@@ -17,7 +16,7 @@ from tests.support.builders.champion_ratings import rate_champion
 from tests.support.builders.cluster_state import GAME, NODE, StateBuilder, digest, rollback, single_node
 from tests.support.builders.nights import good_night
 from tests.support.builders.rented_fleet import MeteredFleet
-from tests.support.builders.statuses import game_status, node_row, status
+from tests.support.builders.statuses import build_advice_rows, game_status, node_row, status
 from tests.unit.managers.report.diagnostics.test_advice import daemon, everything
 
 COUNTS = RequestCounts({("/health", "GET", "200"): 3}, {"wrong_token": 1}, 0.25)

@@ -9,7 +9,7 @@ from managers.deciders.learning.rating_scheduler import RatingScheduler, choose_
 from managers.deciders.signal_computer import UnifiedSignalComputer
 from managers.state.commands import QueueGauntlet
 from managers.state.records.learners import Learner, add_ladder_rating
-from managers.state.records.rating_lookups import elo_at_promotion, search_adjusted_elo
+from managers.state.records.rating_lookups import elo_at_promotion
 from managers.state.records.tasks import AblationResult, required_nets
 from ringrift_core.evaluation.ratings.estimates import EloEstimate
 from ringrift_core.game.config_key import CONFIG_KEYS
@@ -107,7 +107,6 @@ def test_an_upgrade_rates_the_champion_again_and_the_new_scale_is_neither_loss_n
     assert (learner.elo_scale, learner.rating(B).elo, learner.old_scale_rating(B).elo) == ("ladder", 1700, 2600)
     assert (elo_at_promotion(learner, A), elo_at_promotion(learner, B)) == (None, 1700)
     assert not learner.is_elo_comparable(2, "old")
-    assert search_adjusted_elo(learner) == 2600
     signals = UnifiedSignalComputer(build_settings()).compute_signals(cluster.state, GAME, cluster.now)
     assert (signals.regression, signals.elo_per_h) == (False, 0)
 

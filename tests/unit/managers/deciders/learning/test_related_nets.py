@@ -1,10 +1,14 @@
 """Which champion of a related game a configuration tries."""
 
-from managers.deciders.learning.starting_net import find_related_champion
+from managers.deciders.learning.starting_net import list_related_champions
 from managers.state.commands import AddNet, Promote, QueueGauntlet
 from managers.state.records.ladder_ratings import RatingTask
 from managers.state.records.tasks import GauntletOptions
 from tests.support.builders.cluster_state import A, B, C, StateBuilder, digest, rating_outcome
+
+
+def find_related_champion(state, game):
+    return next(iter(list_related_champions(state, game)), None)
 
 
 def crowned(cluster: StateBuilder, game: str, sha256: str, samples: int = 0) -> None:

@@ -4,7 +4,7 @@ import pytest
 
 from managers.deciders.learning.limits import CANDIDATES_STUCK
 from managers.files.records import MissingShards
-from managers.report.diagnostics.advice import ADVICE_MAX, build_advice, build_advice_rows
+from managers.report.diagnostics.advice import ADVICE_MAX, build_advice
 from managers.report.diagnostics.advice_records import AdviceRow
 from managers.report.diagnostics.problems import PLATEAU_REMEDY, RENTAL_ENDED, RENTAL_STARTING, SEE_JOBS, SEE_MACHINES
 from managers.report.status_lists import FindingRow, WaitReasonRow
@@ -14,7 +14,7 @@ from managers.runtime.health import Health
 from managers.state.records.members import Halt
 from p2p.api.routes import find_route
 from tests.support.builders.cluster_state import GAME, OTHER_GAME
-from tests.support.builders.statuses import NOW, champion_status, game_status, node_row, status
+from tests.support.builders.statuses import NOW, build_advice_rows, champion_status, game_status, node_row, status
 
 VIEWS = {"overview", "machines", "jobs", "models", "games", "events"}  # of the dashboard
 

@@ -13,7 +13,7 @@ from managers.cluster.hardware_reports import (
 from managers.cluster.heartbeat_table import DUPLICATE_NODE, NodeReport, NodesSnapshot
 from managers.deciders.decision import wait_condition
 from managers.report.cluster_status import build_node_rows
-from managers.report.diagnostics.advice import build_advice_rows, slow_node_conditions
+from managers.report.diagnostics.advice import slow_node_conditions
 from managers.report.diagnostics.slowdowns import (
     SlowdownInputs,
     add_slowdown_causes,
@@ -24,7 +24,7 @@ from managers.report.status_records import NodeRow
 from managers.runtime.condition import Condition
 from managers.state.commands import Assign, Drain, Enqueue, HaltAll, Join, MarkJobStarted
 from tests.support.builders.cluster_state import GAME, START, selfplay, single_node, training
-from tests.support.builders.statuses import node_row, status
+from tests.support.builders.statuses import build_advice_rows, node_row, status
 from tests.unit.managers.deciders.snapshots import (
     make_ended_job,
     make_job,

@@ -3,7 +3,7 @@
 import pytest
 
 from managers.state.records.learners import Learner
-from managers.state.records.rating_lookups import elo_at_promotion, find_rating, search_adjusted_elo
+from managers.state.records.rating_lookups import elo_at_promotion, find_rating
 from managers.state.records.tasks import AgentRating
 from tests.support.builders.champion_ratings import rate_champion
 from tests.support.builders.cluster_state import GAME, A, B, C, StateBuilder, gauntlet_outcome
@@ -27,7 +27,7 @@ def test_each_reign_keeps_the_elo_of_its_promotion():
     assert elo_at_promotion(cluster.learner(), B, first_seq) is None
 
 
-def test_only_gains_on_the_ladder_add_to_the_last_elo_of_the_old_scale():
+def test_the_two_scales_are_not_comparable():
     cluster = StateBuilder()
     assert cluster.learner().is_elo_comparable(search=2)
     cluster.add_champion(A, elo=1000)
@@ -35,7 +35,6 @@ def test_only_gains_on_the_ladder_add_to_the_last_elo_of_the_old_scale():
     for net, elo in ((B, 1800), (C, 1850)):
         cluster.force_promote(net)
         rate_champion(cluster, elo)
-    assert search_adjusted_elo(cluster.learner()) == 1050
     assert elo_at_promotion(cluster.learner(), B) == 1800
     assert not cluster.learner().is_elo_comparable(2, "old")
 
