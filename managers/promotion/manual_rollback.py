@@ -6,7 +6,6 @@ A model id is a config key; net_versions.py decides which net a version means.
 """
 
 import asyncio
-import logging
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from functools import partial
@@ -30,8 +29,6 @@ from ringrift_core.registry import RollbackEvent, RollbackThresholds, Trigger
 WRITE_S = 10.0  # time limit for writing a rollback, while the connection of the request stays open
 BASELINE = "baseline"  # name of the metrics that `set_baseline` stores
 INSTALL_S = 3.0  # wait for a new champion's installation; together with WRITE_S, less than a client waits
-
-logger = logging.getLogger(__name__)
 
 
 class ManualRollback:

@@ -4,7 +4,6 @@ A request can name only files under the node's `models/`, and what net_resolver.
 """
 
 import asyncio
-import logging
 import os
 import re
 import sys
@@ -35,7 +34,6 @@ HOLDERS_MAX = 100  # for how many of the latest nets the offering node is rememb
 CONVERSIONS_MAX = 100  # how many conversions are remembered
 READ_S = 180.0  # timeout for reading one net; importing torch takes most of it on a busy machine
 TEXT_CHARS_MAX = 500
-logger = logging.getLogger(__name__)
 
 
 class NetImporter:

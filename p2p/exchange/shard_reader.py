@@ -4,7 +4,6 @@ The process starts with the first query, and stops after IDLE_S without one.
 """
 
 import asyncio
-import logging
 import sys
 from contextlib import suppress
 from subprocess import DEVNULL, PIPE
@@ -21,8 +20,6 @@ from ringrift_core.storage import UnreadableError
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.audit.reader")
 RESPONSE_S = 500.0  # timeout of a query; allows for a busy machine, and for compiling the rules the first time
 IDLE_S = 60.0  # outlasts the gaps between the shards of guests, but not the minutes between merged shards
-
-logger = logging.getLogger(__name__)
 
 
 class ShardReaderProcess:

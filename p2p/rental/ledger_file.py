@@ -1,13 +1,10 @@
 """LedgerFile: the ledger of rented machines on the disk of a node."""
 
 import asyncio
-import logging
 from pathlib import Path
 
 from managers.rental.ledger import Ledger
 from managers.rental.ledger_storage import read_ledger, write_ledger
-
-logger = logging.getLogger(__name__)
 
 
 class LedgerFile:

@@ -14,7 +14,7 @@ from managers.report.diagnostics.problems import (
     plateau_start,
     unpaused_games,
 )
-from managers.report.learning.strength_text import describe_strength, format_champion_elo
+from managers.report.learning.strength_text import describe_strength
 from managers.report.status_records import ChampionStatus, GameStatus, NodeStatus
 from managers.report.text_format import as_sentence, count_with_noun, format_duration, join_names
 from managers.runtime.condition import Condition, ConditionType
@@ -39,11 +39,6 @@ def choose_headline(status: NodeStatus, problems: Sequence[AdviceEntry]) -> Head
     status = status.model_copy(update={"games": unpaused_games(status) or status.games})
     headlines = (rule(status, problems) for rule in RULES.values())
     return next(headline for headline in headlines if headline is not None)
-
-
-def format_elo(champion: ChampionStatus) -> str:
-    """Format the Elo of a champion with its 95 % margin."""
-    return "not rated yet" if champion.elo is None else f"Elo {format_champion_elo(champion)}"
 
 
 def describe_new_champion(game: str, champion: ChampionStatus) -> str:

@@ -14,7 +14,7 @@ from managers.files.file_ref import FileKind, FileRef
 from managers.promotion.net_resolver import DIGEST_PREFIX, AmbiguousNetError, ListedNet, UnknownNetError, resolve_net
 from managers.report.learning.gate_reports import gate_report_from_file, gate_report_from_state
 from managers.report.learning.lineage import trace_lineage
-from managers.report.learning.listings import MODELS_MAX, NetIndex, list_model_rows
+from managers.report.learning.listings import MODELS_MAX, NetIndex
 from managers.report.learning.records import GateReport, ModelRow, NetAncestor
 from managers.runtime.live_settings import list_cluster_games
 from managers.state.records.learners import NetStatus
@@ -91,11 +91,6 @@ def model_handlers(
         "GET /models/{sha256}/gate": gate,
         "GET /models/{sha256}/lineage": parents,
     }
-
-
-def list_models(node: NodeFacade) -> tuple[ModelRow, ...]:
-    """Return the nets of all games. Reads the disk."""
-    return list_model_rows(node.state, node.registry, _list_games(node))
 
 
 def _build_index(node: NodeFacade, game: str | None = None) -> NetIndex:
