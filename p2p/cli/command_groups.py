@@ -13,9 +13,7 @@ MAIN_COMMANDS = {
     "rent": "Train stronger players on rented machines, within a budget.",
     "loop": "Train stronger players on this machine alone.",
     "up": "Try a cluster of several nodes on this machine, as the demo does.",
-    RUN_NODE: "Run this machine's node of a cluster.",
     "status": "Show what got stronger, what it cost and what to do next.",
-    "report": "Save the dashboard as one HTML page.",
     "publish": "Write the champions into a folder for your server.",
     "serve": "Serve the champions' moves to other programs.",
     "models": "List the nets.",
@@ -26,8 +24,8 @@ MAIN_COMMANDS = {
 HELP_PANELS = {
     "ringrift": {
         "Commands that most people need": tuple(MAIN_COMMANDS),
-        "Commands to monitor a cluster": ("jobs", "curves", "events", "incidents", "probe", "notify"),
-        "Commands to manage a cluster": ("nodes", "promote", "tokens", "voters"),
+        "Commands to monitor a cluster": ("report", "jobs", "curves", "events", "incidents", "probe", "notify"),
+        "Commands to manage a cluster": (RUN_NODE, "nodes", "promote", "tokens", "voters"),
         "Commands to maintain a node": ("guard", "restore", "sync", "daemons", "old-names"),
         "Commands to train by hand": ("experiment", "selfplay", "train", "net", "shards"),
         "Commands to compare players": ("match", "gauntlet", "tournament", "curve", "gate", "results", "show"),

@@ -17,7 +17,7 @@ from p2p.node.monitoring.notification_sender import ClusterNotificationSender
 from p2p.notify.notifier import Notifier, StandaloneSenderPolicy, build_notify_service
 from p2p.notify.schemas import SentNotificationLogs, WebhookDeliveryResult
 from p2p.notify.webhook import Webhook
-from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
+from p2p.transport.client.signed_calls import UnreachableError
 from tests.support.builders.statuses import NOW, champion_status, game_status
 from tests.support.system.virtual_time import run_virtual
 from tests.unit.managers.experiments.test_experiments import Lab
@@ -68,7 +68,7 @@ class World:
 
     def __init__(self):
         self.state, self.status, self.duties = ClusterState(), SimpleNamespace(games=()), ()
-        self.nodes, self.down, self.stopped, self.old_release = {}, set(), set(), set()
+        self.nodes, self.down, self.stopped = {}, set(), set()
         self.leader_conditions, self.payloads, self.broken, self.calls = [], [], set(), 0
 
     has_quorum = property(lambda self: 2 * len({*self.state.voters} - self.down) > len(self.state.voters))
@@ -113,8 +113,6 @@ class World:
 
     async def request(self, peer, _method, _path, body, **_limits):
         self.calls += 1
-        if peer in self.old_release:
-            raise CallRefusedError(peer, 404, "not_found", "no such path", {})
         if peer in self.down or peer not in self.nodes:
             raise UnreachableError(peer, "no connection")
         self.nodes[peer].notifier.merge_sent_logs(SentNotificationLogs.model_validate_json(body))
@@ -333,7 +331,7 @@ async def test_an_undeliverable_message_is_a_condition_and_is_retried(world, per
     assert resolved.startswith("Resolved: a: Notifications")
 
 
-@pytest.mark.parametrize(("leader", "senders"), [("current", ["a"]), ("without a URL", ["b"]), ("old", [])])
+@pytest.mark.parametrize(("leader", "senders"), [("current", ["a"]), ("without a URL", ["b"])])
 @virtual
 async def test_a_new_champion_is_sent_once_in_the_released_payload(world, leader, senders):
     world.status.games = (game_status(champion=champion_status(1)),)
@@ -341,11 +339,9 @@ async def test_a_new_champion_is_sent_once_in_the_released_payload(world, leader
     if leader != "current":
         world.kill("a")
         world.start("a", {})
-        world.old_release = {"a"} if leader == "old" else set()
     world.status.games = (game_status(champion=champion_status(0, version=5).model_copy(update={"since": clock()})),)
     await sleep(100)
     world.kill("a", cleanly=True)
-    world.old_release = set()
     world.elect("c")
     await sleep(100)
     assert [payload["node"] for payload in world.payloads] == senders

@@ -64,7 +64,7 @@ IN_NAMESPACES = (
     "tests.soak.rollout FOLDER",
     "tests.soak.servers FOLDER --orders abc",
     "tests.soak.slurm_shared_disk FOLDER --minutes 5",
-    "tests.soak.sync_strategies FOLDER --parts mixed",
+    "tests.soak.sync_strategies FOLDER --parts strategies",
 )
 
 

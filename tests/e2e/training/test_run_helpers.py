@@ -20,7 +20,6 @@ from p2p.api.peer.distributed_training import ddp_rendezvous_handlers, diloco_he
 from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.training import helper_team
 from p2p.training.protocol import WeightsRef
-from p2p.transport.client.signed_calls import CallRefusedError
 from ringrift_core.training.diloco_files import CLOSED_FILE, DELTA_FILE, START_FILE, RoundDeliveries, RoundHeader
 from tests.support.builders.cluster_state import training
 from tests.support.nodes.file_holder import advancing_clock, fake_net_admitter
@@ -205,18 +204,5 @@ def test_a_helper_that_never_gets_ready_is_replaced(team, monkeypatch):
         team.emit("pace", size="nano", alone_s=500.0)
         await until(lambda: team.failures().keys() == {*OTHERS})
         assert "not ready" in team.failures()["n2"]
-
-    asyncio.run(team.run(test))
-
-
-def test_nodes_that_recruit_by_calls_are_declined(team):
-    async def call(route, **body):
-        path, calls = f"/cluster/runs/{team.job.id}/{route}", team.nodes["n1"].exchange.calls
-        return await calls.request("n2", "POST", path, json.dumps(body).encode(), timeout_s=DEADLINE_S, bytes_max=999)
-
-    async def test():
-        assert json.loads(await call("team", alone_s=500.0)) == {"machines": 1, "nodes": []}
-        with pytest.raises(CallRefusedError, match="cannot help"):
-            await call("helpers", fence=team.job.fence, size="nano", machines=2)
 
     asyncio.run(team.run(test))

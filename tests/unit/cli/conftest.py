@@ -73,8 +73,10 @@ def cli(node, compiled, complete_output, monkeypatch, tmp_path):
 @pytest.fixture
 def clock(monkeypatch):
     fake = FakeClock()
-    for name in ("events", "jobs", "nodes", "rent_end_all", "rent_trial"):
+    for name in ("events", "jobs", "nodes"):
         monkeypatch.setattr(f"p2p.cli.node_commands.{name}.time", fake)
+    for name in ("rent_end_all", "rent_trial"):
+        monkeypatch.setattr(f"p2p.cli.rental.{name}.time", fake)
     monkeypatch.setattr("p2p.cli.console.time", fake)
     return fake
 
@@ -110,6 +112,6 @@ def stopped_cluster(node, monkeypatch, tmp_path):
     """The state that commands look up in `tmp_path`, where no node is running."""
     cluster = single_node()
     NodeFolder(tmp_path).log.mkdir()
-    for module in ("stored_node", "node_commands.rent_preview"):
+    for module in ("stored_node", "rental.rent_preview"):
         monkeypatch.setattr(f"p2p.cli.{module}.read_stopped_node_state", lambda _: (cluster.state, 1, ()))
     return cluster

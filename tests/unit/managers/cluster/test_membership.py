@@ -180,7 +180,7 @@ def test_the_summary_names_unfit_members_with_their_reasons_and_is_reused_for_a_
     membership.update(cluster.state, 10.0)
     assert not membership.reports
     assert membership.leader_summary(cluster.state, 10.5) is summary
-    assert set(membership.leader_summary(cluster.state, 20.0).unfit) == {"a", "c"}
+    assert set(membership.leader_summary(cluster.state, 20.0).unfit) == {"a"}
 
 
 def test_a_newer_session_is_gone_only_if_the_leader_finds_it_silent(tmp_path):

@@ -79,7 +79,7 @@ def test_files_accept_ordinary_forms_and_name_a_wrong_field(tmp_path: Path):
     path = tmp_path / "file"
     path.write_text('hosts: {a: {ssh_host: null, ssh_port: "2222", status: null}}')
     assert read_hosts(path).hosts == (SshHost(name="a", ssh_host="a", ssh_port=2222),)
-    path.write_text('rental: {machines: [{provider: Vast, gpu: null, max_dollars_per_hour: "0.45", disk_gb: 30.7}]}')
+    path.write_text('rental: {machines: [{provider: Vast, max_dollars_per_hour: "0.45", disk_gb: 30.7}]}')
     assert load_settings(path).settings.rental.machines == (
         MachineRequest(provider="vast", max_dollars_per_hour=0.45, disk_gb=31),
     )

@@ -7,7 +7,7 @@ from managers.report.node_status import StatusInputs, build_node_status
 from managers.report.status_records import NodeStatus
 from managers.runtime.duties import DutyStatus
 from managers.runtime.service import ServiceState, ServiceStatus
-from managers.state.commands import Drain, Join, Promote
+from managers.state.commands import Drain, HaltAll, Join, Promote
 from p2p.api.prometheus_collector import GAMES, PROBLEM_KINDS, ROLLBACK_TRIGGERS, RUN_OUTCOMES, render_metrics
 from p2p.api.request_metrics import RequestCounts
 from ringrift_core.config.node_section import NodeSettings
@@ -98,6 +98,7 @@ def test_every_documented_name_is_there_with_its_type_and_labels():
     loop.count_games(100, 1000)
     loop.add_champion(digest(1), elo=1400)
     rate_champion(loop)
+    loop.do(HaltAll(by="admin", reason="so that there is a condition"))
     sight = StatusInputs(
         loop.state, SETTINGS, loop.now, (GAME,), services=(SERVICE,), resources=RESOURCES, games_per_h={GAME: 1.0},
         gpu_efficiency=MeteredFleet().run(1)[-1],

@@ -120,7 +120,7 @@ def test_a_refusal_has_the_words_of_the_node(status: int, error: type[RingriftEr
 
 def test_a_field_that_the_node_does_not_know_points_to_its_version():
     fault = {"error": {"code": "bad", "message": "it is wrong", "details": ["look: Extra inputs are not permitted"]}}
-    with RecordedNode({"POST /x": (400, fault)}) as node, pytest.raises(RulesError, match=r"look: .*older version"):
+    with RecordedNode({"POST /x": (400, fault)}) as node, pytest.raises(RulesError, match=r"look: .*the same release"):
         NodeHttp(node.url).post("/x", LenientResponseBase, {"look": True})
 
 

@@ -90,7 +90,7 @@ def test_a_node_whose_log_is_gone_founds_no_second_cluster(tmp_path: Path):
         StorageError, match=f"raft/ belongs to no cluster, but node.sqlite belongs to the cluster {founded}"
     ):
         life(tmp_path)
-    assert recovered(tmp_path) == ClusterState(form="ringrift.state/1")
+    assert recovered(tmp_path) == ClusterState()
     NodeFolder(tmp_path).node_state.unlink()
     assert life(tmp_path).cluster_id not in {"", founded}
 
