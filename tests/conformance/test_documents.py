@@ -34,7 +34,6 @@ from tests.conformance.documented_cluster import (
     START_PEER,
     DocumentedCluster,
 )
-from tests.conformance.offered import MIGRATION_GUIDE
 from tests.conformance.snippets import DOCUMENTS, Snippet, commands, find_snippet, read_snippets
 from tests.deploy.fake_grafana import TOKEN, FakeGrafana
 from tests.soak.debian import LOOP, NODE, SERVICES
@@ -43,6 +42,7 @@ from tests.support.system.skips import slow
 from tests.support.system.waiting import DEADLINE_S, until, wait_until
 from tests.tidy import ROOT
 
+MIGRATION_GUIDE = ROOT / "docs/guide/migration.md"  # lists the names of p2p.client
 NOT_RUN = {
     **dict.fromkeys((*LOOP, *SERVICES, NODE), "needs root and systemd; tests/soak/debian.py runs it as printed"),
     "./setup_node_resilience_macos.sh": "needs macOS; tests/deploy/test_services.py runs it with a fake launchctl",

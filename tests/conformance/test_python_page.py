@@ -6,10 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.conformance.offered import PAGE
 from tests.support.builders.training_shards import games, shard
+from tests.tidy import ROOT
 from tests.unit.registry.nets import saved_net
 
+PAGE = ROOT / "docs/reference/python.md"
 EXAMPLES = re.findall(r"(?m)^## ([^\n]+)\n\n((?:(?: {4}[^\n]*)?\n)+)", PAGE.read_text("utf-8"))
 
 

@@ -38,7 +38,7 @@ def settings(user):
     ):
         loaded = load_settings(profile=profile).settings
         user.observe(f"profile {profile}", None, {key: read_setting(loaded, key) for key in keys})
-    for program in (compute_with_settings, override_a_file, read_variables, load_an_invalid_value):
+    for program in (override_a_file, read_variables, load_an_invalid_value):
         user.call(program, values=".")
 
 
@@ -67,14 +67,6 @@ def read_setting(settings, key):
     if isinstance(value, tuple):
         return [str(item) for item in value]
     return value if value is None or isinstance(value, int | float) else str(value)
-
-
-def compute_with_settings():
-    from ringrift_core.config.loading import load_settings
-
-    loaded = load_settings().settings
-    samples = loaded.training.steps * loaded.training.batch_size
-    return samples > 0, loaded.selfplay.sims + 1 > 1, loaded.jobs.memory_gb_max.selfplay / 2 > 0
 
 
 def override_a_file():

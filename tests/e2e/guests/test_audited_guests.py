@@ -232,8 +232,6 @@ def test_all_nodes_take_who_is_audited_from_the_cluster_settings(tmp_path):
         begin(world)
         policies = [node.exchange.policy for node in world.nodes.values()]
         for trusted, expected in (("own", False), ("rented", True)):
-            for policy in policies:
-                await policy.decide_or_poll_policy()
             world.mesh.cluster.configure({"jobs.trained_by": trusted})
             assert {policy.is_audited_guest(A) for policy in policies} == {expected}
 

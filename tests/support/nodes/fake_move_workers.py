@@ -44,7 +44,7 @@ class OneChampion:
     file = ChampionCheckpoint(GAME, A, b"net")
 
     def get_champion_info(self, game):
-        return ServedPlayer(name="champion", sha256=A) if game == GAME else None
+        return ServedPlayer(name="champion", sha256=A, approved_by="gate") if game == GAME else None
 
     async def get_loaded_champion(self, game):
         return LoadedChampion(self.get_champion_info(game), self.file) if game == GAME else None

@@ -38,7 +38,7 @@ def test_tokens_are_made_listed_and_revoked():
     ) as node:
         made = typed(node, "create", "--for", "24h", "--uses", "1")
         assert made == "guest.0123abcd, until 2023-11-14 22:13 UTC\n  ringrift tokens use rr1.abc\n"
-        assert node.requests[-1].body == {"for_s": 86_400.0, "uses": 1}
+        assert node.requests[-1].body == {"for_s": 86_400.0, "uses": 1, "look": False}
         assert typed(node, "list") == "guest.0123abcd, until 2023-11-14 22:13 UTC\n"
         assert typed(node, "revoke", "guest.0123abcd") == "guest.0123abcd was removed; its name can be used again\n"
         assert typed(node, "list") == "no unused tokens\n"

@@ -34,7 +34,7 @@ from p2p.local_cluster.status_snapshot import (
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from tests.support.builders.cluster_state import GAME, digest, single_node
-from tests.support.builders.statuses import PLAIN, game_status
+from tests.support.builders.statuses import PLAIN, game_status, with_conditions
 from tests.unit.cli.harness import job_row, render_lines
 
 PLANS = plan_nodes(NodeSettings(data_dir=Path("/data/c")), 3, 4, many_hosts=True)
@@ -55,7 +55,7 @@ def said(name: str, *, has: bool = True, **more: object) -> NodeStatus:
     status = build_node_status(replace(known, running=True, pid=7))
     where = NetInstallStatus(nodes=(name,) if has else (), missing=() if has else (name,))
     update = {"role": "follower", "leader_id": "node-2", "cluster_id": "ab" * 16, "epoch": 5}
-    return status.model_copy(update={**update, "model_distribution": {CHAMPION: where}, **more})
+    return with_conditions(status.model_copy(update={**update, "model_distribution": {CHAMPION: where}, **more}))
 
 
 def training(node: str, progress: str) -> JobStatusRow:

@@ -71,10 +71,8 @@ def test_the_log_of_a_job_elsewhere_comes_from_its_node():
     loop = single_node()
     job = loop.enqueue_training()
     run_on(loop, "b", job)
-    door, page = (
-        FakeFacade(loop),
-        {"lines": ["x"], "next": 2, "ended": False, "node": "b", "mood": "of a newer version"},
-    )
+    door = FakeFacade(loop)
+    page = {"lines": ["x"], "next": 2, "ended": False, "node": "b"}
     door.peer_responses["b", f"/jobs/{job}/log?from=7"] = page
 
     async def use(client: Client) -> None:

@@ -89,5 +89,5 @@ def test_a_node_that_hangs_or_sends_garbage_is_not_taken_for_running_or_stopped(
 
 def test_an_error_is_never_returned_as_a_download(node, tmp_path):
     node.respond(400, message=UNKNOWN_FIELD)
-    with pytest.raises(InvalidRequestError, match="older version"):
+    with pytest.raises(InvalidRequestError, match="the same release"):
         SocketClient(tmp_path).download("/file", 100)
