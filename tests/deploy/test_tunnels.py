@@ -71,7 +71,7 @@ def test_a_machine_joins_through_its_tunnel_with_the_rights_of_a_stranger_and_fo
         async with TunnelledMachines(tmp_path, network) as cloud:
             owner = cloud.create_owner(budget_dollars=5.0, max_nodes=1)
             certificate, key = write_certificate(tmp_path)
-            owner.settings["node"] |= {"tls_cert": str(certificate), "tls_key": str(key)}
+            owner.settings["node"] |= {"host": "0.0.0.0", "tls_cert": str(certificate), "tls_key": str(key)}
             owner.start()
             await asyncio.to_thread(wait_until, lambda: "has joined" in owner.log.read_text(), owner.log.read_text)
             assert "your node calls the machines over SSH" in owner.log.read_text()

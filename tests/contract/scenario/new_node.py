@@ -149,6 +149,7 @@ def play(user):
     user.post("/play/$play/ply", {"text": "P 9,9 1"})
     user.post("/play/$play/undo", values="plies", types=False)
     user.get("/play/$play", values="phase to_move thinking", types=False)
+    user.get("/play")
     user.post("/play/$play/hint")
     user.post("/play/$play/save", note="not finished")
     user.post("/play/$play/takeback")
@@ -237,6 +238,7 @@ def net_transfers(user):
     user.run(f"ringrift-p2p models upload node/models/net9.pth {NODE}", values="name status")
     user.run(f"ringrift-p2p models label $net9 --name nine --note zeros {NODE}", values="name note")
     user.run("ringrift-p2p models download $net9 -o nine.pth --data-dir node")
+    user.run("ringrift publish champions --data-dir node")
     user.names["upload"] = user.post("/admin/uploads", {"size_bytes": 10}, values="received_bytes")["id"]
     user.post("/admin/uploads/$upload?offset=0", "12345", values="received_bytes")
     user.post("/admin/uploads/$upload/complete")

@@ -37,6 +37,7 @@ def learning(user):
     user.names["shard"] = str(next(Path("shards").glob("*.npz")))
     user.run("ringrift shards check shards --json", values="wrong")
     user.run("ringrift shards show $shard --json")
+    user.run("ringrift shards stats shards --json")
     # Only one game in 20 is kept for validation, so the first 24 may have none.
     user.prepare(f"ringrift selfplay {GAME} --games 80 --sims 2 --seed 8 --out shards --processes 1 --deterministic")
     user.run(f"ringrift train shards {GAME} --size nano --out run --steps 2 --batch 16 --seed 3 --precision fp32 "
