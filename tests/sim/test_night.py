@@ -6,6 +6,7 @@ import pytest
 
 from managers.audit import trust
 from managers.deciders.decision import Decision
+from managers.deciders.learning.recipe import current_plan
 from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from managers.rental import view_builder
 from managers.rental.useful_machines import UsefulMachineLimit
@@ -39,7 +40,8 @@ def test_a_night_without_training_reports_that_duty(monkeypatch):
 
 def limit_to_missing_games(state, settings, _efficiency) -> UsefulMachineLimit | None:
     """Rent two more machines only while the next training run is waiting for games."""
-    wanted, new = TrainingCoordinator(settings).games_needed_and_new(state.learner(settings.games[0]))
+    wanted = current_plan(state, settings, settings.games[0]).run_games.value
+    new = state.learner(settings.games[0]).untrained_data.games
     return UsefulMachineLimit(len(state.members) + 1 if new < wanted else 0, "additional machines would be idle")
 
 

@@ -17,13 +17,13 @@ def test_the_invariants_hold_after_random_faults(tmp_path, seed):
 
 def corrupt_commands(cluster, kind, corrupt):
     """Let `corrupt(before, after)` return the state after each command of a kind."""
-    apply = state_machine.apply_command
+    apply = state_machine.apply
 
     def apply_wrongly(before, command):
         after, result = apply(before, command)
         return corrupt(before, after) if isinstance(command.body, kind) else after, result
 
-    cluster.patch.setattr(state_machine, "apply_command", apply_wrongly)
+    cluster.patch.setattr(state_machine, "apply", apply_wrongly)
 
 
 def forget_a_setting(cluster, schedule):

@@ -80,8 +80,8 @@ def test_a_voter_with_another_state_than_the_others_is_named_and_takes_theirs(cl
         return after, result
 
     missed = []
-    apply = state_machine.apply_command
-    cluster.patch.setattr(state_machine, "apply_command", miss_the_first_halt)
+    apply = state_machine.apply
+    cluster.patch.setattr(state_machine, "apply", miss_the_first_halt)
     cluster.start_voters()
     assert cluster.request("a", "POST", "/admin/halt", {"reason": "missed"})["changed"]
     cluster.until(lambda statuses: [halted(status) for status in statuses] == ["missed", "missed", ""])

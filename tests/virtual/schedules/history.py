@@ -20,7 +20,7 @@ class History:
         self._cluster = cluster
         self._changes = defaultdict(set)  # by cluster and seq, from all nodes
         self._accepted_at = {}  # the seq of each command, by its cluster, client and number
-        self._completed_at = {}  # the seq at which each job has succeeded
+        self._completed_at = {}  # the seq at which each job has succeeded, by cluster: a restored one may repeat it
         self._apply = state_machine.apply
         cluster.patch.setattr(state_machine, "apply", self._apply_and_check)
         cluster.on_node.append(lambda node: node.link.consensus.on_applied(self._record_change))
@@ -47,7 +47,7 @@ class History:
         if len(versions) > 1:
             self.violations[f"nodes have applied different commands as number {after.seq}"] = None
         for job in (change.job for change in result.transitions if change.what is TransitionKind.JOB_SUCCEEDED):
-            if self._completed_at.setdefault(job, after.seq) != after.seq:
+            if self._completed_at.setdefault((after.cluster_id, job), after.seq) != after.seq:
                 self.violations[f"a job counts twice: {job}"] = None
 
     def _check_retry(self, before, command, result):
