@@ -13,6 +13,7 @@ from weakref import WeakKeyDictionary
 import torch
 from torch import Tensor, nn
 
+from ringrift_core.nn.architecture_presets import FINISH_ROUNDS
 from ringrift_core.nn.net import Net, NetInputs, NetOutputs
 from tests.fake_gpu.allocator import Block
 from tests.fake_gpu.cost_model import BACKWARD, NETS, SAMPLE_S, activation_bytes, batch_s
@@ -140,6 +141,7 @@ def noise_outputs(net: Net, inputs: NetInputs, *, auxiliary: bool) -> NetOutputs
         win=0.6 * noise[: positions * players].view(positions, players) + net.win.bias,
         score=torch.zeros(positions, players, 2) if auxiliary else None,
         ownership=torch.zeros(positions, players + 1, net.grid.cells) if auxiliary else None,
+        finish=torch.zeros(positions, players, len(FINISH_ROUNDS)) if auxiliary else None,
     )
 
 
