@@ -90,6 +90,7 @@ def read_stored_node(settings: Settings) -> SummaryInputs:
         now=max(now_s(), state.now),
         games=settings.games if state.settings is not None else tuple(sorted(state.learners)) or settings.games,
         session=0 if member is None else member.session,
+        withdrawn=frozenset(guest for guest, withdrawal in state.withdrawals.items() if withdrawal.reason),
     )
 
     ledger = None

@@ -7,10 +7,12 @@ from pathlib import Path
 import pytest
 
 from managers.machine.node_folder import NodeFolder
+from managers.state.commands import ReportSelfplayCount
+from managers.state.records.learners import SelfplayCount
 from p2p.cli.report.stopped_node import load_offline_node
 from p2p.node.data_folder import ConsensusMode
 from ringrift_core.errors import RingriftError
-from tests.support.builders.cluster_state import NODE, OTHER_GAME, A, single_node
+from tests.support.builders.cluster_state import GAME, NODE, OTHER_GAME, A, single_node
 from tests.support.builders.stored_cluster import StoredCluster
 from tests.unit.cli.harness import write_file
 
@@ -73,3 +75,19 @@ def test_commands_that_only_read_work_without_a_node(cli, compiled, tmp_path):
     assert json.loads(run("curves --json"))["runs"][0]["core_hours"] == 0.5
     assert "training" in run("jobs")
     assert "No experiments yet" in run("experiment list")
+
+
+def test_a_stopped_node_leaves_out_the_games_of_a_withdrawn_guest(cli, tmp_path):
+    cluster = StoredCluster(tmp_path)
+    cluster.count_games(10)
+    for guest, games in (("guest.aa000001", 3), ("guest.aa000002", 200)):
+        cluster.invite(guest)
+        cluster.join(guest)
+        count = SelfplayCount(games=games, rows=30 * games, evaluations=0, newest_at=cluster.now)
+        cluster.do(ReportSelfplayCount(game=GAME, node=guest, count=count))
+        cluster.withdraw(guest)
+    cluster.withdraw("guest.aa000001", reason="")  # reinstated
+    cluster.charge(0)
+    cluster.back_up()
+    summary = json.loads(cli("status --summary --json --period all --data-dir drive").stdout)
+    assert summary["progress"]["games"] == 13
