@@ -174,9 +174,10 @@ async def check_rights(page, url, sha256):
     await wait_for_text(page, "lr 0.003")
     assert not await page.js(f"!!{BUTTON % 'Upload|Edit|Download'}")
     routes = ("uploads", "uploads/1", "uploads/1/complete", "models", f"models/{sha256}/label", "models/1/dry-run")
-    for headers, status in (({}, 403), ({"Authorization": f"Bearer {guest}"}, 401)):
+    as_guest = {"headers": {"Authorization": f"Bearer {guest}"}, "credentials": "omit"}
+    for options, status in (({}, 403), (as_guest, 401)):
         for route in routes:
-            request = f"fetch('admin/{route}', {{method: 'POST', headers: {headers}}})"
+            request = f"fetch('admin/{route}', {{method: 'POST', ...{options}}})"
             assert await page.js(f"{request}.then(response => response.status)") == status
 
 

@@ -276,6 +276,8 @@ async def net_retention(harness):
 class Provider:
     """Lists one machine until it is destroyed."""
 
+    responded_at = None
+
     def __init__(self, name):
         self.listed = [
             ListedMachine(
@@ -290,6 +292,9 @@ class Provider:
 
     async def list_machines(self):
         return self.listed
+
+    async def read_bill(self, _since, _until):
+        return []
 
     async def destroy(self, _machine_id):
         self.listed = []

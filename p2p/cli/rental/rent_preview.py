@@ -20,7 +20,7 @@ from managers.rental.cost_report import CostReport, JoinRoute, build_stored_cost
 from managers.rental.ledger import Ledger
 from managers.rental.ledger_storage import read_ledger
 from managers.rental.ledger_updates import estimate_current_costs, list_other_machines
-from managers.rental.provider import ProviderError
+from managers.rental.provider import Provider, ProviderError
 from managers.runtime.clock import SteadyClock
 from managers.state.cluster_state import ClusterState
 from p2p.api.schemas.cluster_settings import ConfigChangeRequest
@@ -51,6 +51,7 @@ from ringrift_core.config.loading import COMMAND_LINE, DEFAULT, LoadedSettings
 from ringrift_core.config.rental_section import RentalPlan, RentalSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError, StorageError
+from ringrift_core.units import DAY_S
 
 EMPTY_LEDGER = Ledger(cluster="0" * 8, node="preview")
 ALL_INTERFACES = "0.0.0.0"  # noqa: S104 - other machines join from outside
@@ -123,6 +124,7 @@ async def _check_accounts(preview: RentPreview, keys: Mapping[str, SecretToken])
         try:
             async with account as provider, asyncio.timeout(OFFERS_S):
                 machines = await provider.list_machines()
+                errors += await _check_bill(provider)
         except ProviderError as error:
             advice = f"check {API_KEY_VARIABLES[name]}{TWO_FACTOR_ADVICE if name == vast.NAME else ''}"
             errors.append(f"cannot list your machines at {name} ({error}); {advice}")
@@ -131,6 +133,17 @@ async def _check_accounts(preview: RentPreview, keys: Mapping[str, SecretToken])
         else:
             other_machines += list_other_machines(machines, own_prefixes)
     return errors if len(errors) == len(providers) else [], other_machines
+
+
+async def _check_bill(provider: Provider) -> list[str]:
+    """Return the error if the key cannot read the bill, without which nothing is ordered."""
+    now = provider.responded_at or SteadyClock()()
+    try:
+        await provider.read_bill(now - DAY_S, now)
+    except ProviderError as error:
+        name = provider.name
+        return [f"cannot read your bill at {name} ({error}); let {API_KEY_VARIABLES[name]} read billing"]
+    return []
 
 
 # ---- a node is running ----

@@ -249,7 +249,7 @@ class LyingMember:
                 disk_bytes=1 << 41, gpus=1,
             ),
             jobs=tuple(ReportedRunningJob(job=it.id, fence=it.fence, ahead=ahead, word=word) for it in mine[:200]),
-            manifest="ab", champions={GAME: digest(5)}, round_trip_s=0.1, clock_ahead_s=0.1,
+            champions={GAME: digest(5)}, round_trip_s=0.1, clock_ahead_s=0.1,
             gpus=NodeGpus(devices=(gpu,)),
             machine=MachineReport(processor="x86", cores=4, boot_id="b", lacks=(lack,), unreached={"h": "it is down"}),
         )  # fmt: skip

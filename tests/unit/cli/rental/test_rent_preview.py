@@ -128,6 +128,13 @@ def test_accounts_are_checked_at_the_users_own_url_and_a_slow_one_blocks_nothing
     assert "invalid key" in rent("--dry-run").stdout
 
 
+def test_a_key_that_cannot_read_the_bill_blocks_renting(rent, running, stub):
+    stub(f"{PREVIEW}.open_provider_client", nullcontext(Account(Market([], lambda: 1e9))))
+    stub("tests.clouds.account.Account.read_bill", ProviderError("no permission"))
+    (blocker,) = read_forecast(rent).blockers
+    assert blocker.startswith("cannot read your bill at vast (no permission); let VAST_API_KEY read billing")
+
+
 def test_a_trial_shows_its_progress_and_its_report(rent, running, clock):
     request = BudgetChangeRequest(allow_dollars=5, request_id="1", trial=True)
     ledger = apply_budget_request(LedgerHarness().ledger, request, 1.0)
