@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from managers.state.cluster_state import ClusterState
+from managers.state.state_machine import StateMachine
 from p2p.membership.repair.quorum_recovery import lock_and_plan_recovery
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.registry.model_files import file_sha256
@@ -63,7 +64,7 @@ class ThisProcess:
 
 def state_of(node: Path) -> ClusterState:
     with lock_and_plan_recovery(node) as found:
-        return found.state
+        return StateMachine().migrate(found.state)
 
 
 @pytest.fixture(scope="module")
