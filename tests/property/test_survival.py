@@ -120,7 +120,7 @@ class History:
         if cluster.ledger.spent_dollars:
             ledger = read_ledger(folder.rental)
             assert ledger.spent_dollars >= cluster.ledger.spent_dollars - 1e-9, "money is back"
-            assert ledger.rentals.keys() >= cluster.ledger.rentals.keys(), "money is spent unnoticed"
+            assert ledger.past_machines.keys() >= cluster.ledger.rentals.keys(), "money is spent unnoticed"
 
 
 def check_histories(seeds):

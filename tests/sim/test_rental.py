@@ -3,8 +3,6 @@
 RINGRIFT_TEST_SCALE multiplies the number of seeds; `python -m tests.sim.rental_runs` runs more on all cores.
 """
 
-from math import inf
-
 import pytest
 
 from managers.rental import deadlines, ledger_updates, machine_health
@@ -74,7 +72,6 @@ BUGS = {  # what is replaced, by what, and the seed from which on it is looked f
     "a deletion is believed at once": (machine_health, "is_confirmed_gone", believe, 0),
     "orders are sent before they are stored": (Renter, "_send_order", send_first, 16),
     "nothing ends while a machine drains": (Renter, "manage_machines", drain_first, 5),
-    "a deadline ignores the budget": (deadlines, "budget_runway_s", lambda _: inf, 27),
     "a renter without a working key renews": (deadlines, "is_listed", lambda *_: True, 10),
     "the bill is ignored": (bills, "apply_bill", lambda ledger, *_: ledger, 0),
 }
@@ -84,6 +81,4 @@ BUGS = {  # what is replaced, by what, and the seed from which on it is looked f
 def test_planted_bugs_are_found(bug, monkeypatch):
     owner, name, wrong, first = BUGS[bug]
     monkeypatch.setattr(owner, name, wrong)
-    if name == "budget_runway_s":  # a second check of the budget would hide this bug
-        monkeypatch.setattr(deadlines, "limit_renewal", lambda _, deadline: deadline)
     assert any(attempt(seed, TROUBLE) for seed in range(first, first + TRIES))

@@ -1,9 +1,11 @@
 """The budget holds, and the books are true, whatever happens to the node that rents."""
 
 import time
+from math import inf
 
 import pytest
 
+from managers.rental import deadlines
 from managers.rental.ledger import RentalPhase
 from p2p.rental.own_machine import self_destruct
 from tests.support.virtual.clock import rebind
@@ -93,12 +95,17 @@ def test_a_machine_ends_at_its_deadline_and_is_charged_until_then(cluster, fault
     assert cost["is_estimate"]
 
 
-def test_a_deadline_ends_with_the_budget_however_long_a_machine_may_be_lost(cluster):
-    rental = Rental(cluster, 0.02, 600)
+@pytest.mark.parametrize("is_bug_planted", [False, True])
+def test_a_deadline_ends_with_the_budget_however_long_a_machine_may_be_lost(cluster, is_bug_planted):
+    if is_bug_planted:
+        cluster.patch.setattr(deadlines, "budget_runway_s", lambda _: inf)
+        cluster.patch.setattr(deadlines, "limit_renewal", lambda _, deadline: deadline)
+    rental = Rental(cluster, 0.04, 600)
     time.sleep(10)
     kill(rental)
-    cluster.wait(lambda: not rental.market.existing(), 180)
-    assert 0.005 < rental.market.dollars() <= 0.02
+    cluster.wait(lambda: not rental.market.existing() or rental.market.dollars() > 0.04, 420)
+    assert rental.market.dollars() > 0.005
+    assert (rental.market.dollars() > 0.04) is is_bug_planted
 
 
 def test_renewals_continue_when_another_node_takes_over(cluster):

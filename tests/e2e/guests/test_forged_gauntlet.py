@@ -23,6 +23,7 @@ from managers.machine.node_folder import NodeFolder
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.state.commands import CommandEnvelope, CommandPayload, Complete, Join, MarkJobStarted, ReportSelfplayCount
 from managers.state.records.learners import SelfplayCount
+from managers.state.records.members import NodeTrustOrigin
 from managers.state.records.tasks import GauntletOutcome, GauntletTask, TrainingOutcome
 from p2p.api.auth_middleware import AuthDependencies
 from p2p.api.peer.joining import reachability_handlers
@@ -172,6 +173,7 @@ async def joined(cluster: ProcessCluster, folder: Path) -> AsyncIterator[Liar]:
                 addresses=(address,),
                 protocol=OWN_VERSIONS.protocol,
                 rules=OWN_VERSIONS.rules,
+                origin=NodeTrustOrigin.INVITED,
             )
         )
         yield liar

@@ -56,6 +56,10 @@ def cluster(running_cluster):
         yield running_cluster
 
 
+def has_counted_games(cluster):
+    return any(learner["data"] for learner in cluster.request("owner", path="/admin/state")["learners"].values())
+
+
 def test_requested_games_are_played_and_another_node_exports_them(cluster):
     orchestrator = P2POrchestrator()
     jobs, scheduler = orchestrator.job_manager, orchestrator.selfplay_scheduler
@@ -68,7 +72,7 @@ def test_requested_games_are_played_and_another_node_exports_them(cluster):
     with pytest.raises(RulesError, match="not a training job"):
         orchestrator.training_coordinator.handle_training_completion(job)
     with calling(cluster, "owner"):
-        wait_until(lambda: cluster.request("owner", path="/admin/state")["learners"], "the games to be counted")
+        wait_until(lambda: has_counted_games(cluster), "the games to be counted")
         export = asyncio.run(client.trigger_npz_export(board_type="hex8", num_players=2, iteration=1))
     assert export.success, export
     assert sum(read_manifest(path).counts.games for path in Path(export.result.output_path).glob("*.npz")) == 2
