@@ -84,7 +84,7 @@ def test_the_bundled_net_passes_a_gauntlet_and_its_games_pass_an_audit(tmp_path)
 
 def test_a_node_refuses_random_weights_and_promotes_the_expert(tmp_path, nets):
     config = tmp_path / "node.yaml"
-    config.write_text(EASY_BASELINES)
+    config.write_text(f"evaluation: {{rating_games: 2}}\n{EASY_BASELINES}")  # `promote` waits for the rating
     ringrift = Path(sys.executable).with_name("ringrift")
     promote = [ringrift, "promote", "--config", config, "--data-dir", tmp_path / "node"]
     for net, games, code in ((nets["random weights"], "26", 1), (EXPERT, "50", 0)):
