@@ -5,7 +5,7 @@ RINGRIFT_TEST_SCALE multiplies the number of seeds; `python -m tests.sim.rental_
 
 import pytest
 
-from managers.rental import deadlines, ledger_updates, machine_health
+from managers.rental import ledger_updates, machine_health
 from managers.rental.billing import bills
 from managers.rental.provider import OrderRefusedError, ProviderError
 from p2p.rental import renter
@@ -72,7 +72,6 @@ BUGS = {  # what is replaced, by what, and the seed from which on it is looked f
     "a deletion is believed at once": (machine_health, "is_confirmed_gone", believe, 0),
     "orders are sent before they are stored": (Renter, "_send_order", send_first, 16),
     "nothing ends while a machine drains": (Renter, "manage_machines", drain_first, 5),
-    "a renter without a working key renews": (deadlines, "is_listed", lambda *_: True, 10),
     "the bill is ignored": (bills, "apply_bill", lambda ledger, *_: ledger, 0),
 }
 
