@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from managers.deciders.learning.rating_scheduler import RatingScheduler
 from managers.jobs.gpu.allocator import GpuAllocator
 from managers.machine.gpu_probe import GpuProbe
 from managers.machine.node_folder import NodeFolder
@@ -62,6 +63,7 @@ async def playing_node(
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("CUDA_VISIBLE_DEVICES", gpu.uuid)
         patch.setitem(GpuProbe.__init__.__kwdefaults__ or {}, "nvml", SimulatedNvml(gpu))
+        patch.setattr(RatingScheduler, "needs_rating", lambda *_: False)  # a rating would take the place of selfplay
         patch.setattr(GpuAllocator.__init__, "__defaults__", tuple(clocked))
         async with node(
             load_settings(environment={}, overrides={**base, **overrides}).settings, world, session=2
