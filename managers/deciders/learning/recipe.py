@@ -31,6 +31,7 @@ RUN_COST_MAX = 2e15
 DRAW_OVERHEAD = 7e7  # loading a sample, in the same unit
 
 BATCH_MIN = 256
+BATCH_MAX = 1 << 16  # the most that a training task accepts
 STEPS_MAX = 4000  # a run that would need more steps doubles its batch
 LATER_RATE = 0.5  # factor on the learning rate of all runs but the first
 RATE_BOOST_MAX = 5.0
@@ -176,6 +177,7 @@ def _choose_batch_and_steps(
     elif training.steps != "auto":
         steps = _written(training.steps, "training.steps")
 
+    draws = min(draws, STEPS_MAX * BATCH_MAX)  # a member may have reported absurdly long games
     batch = Choice(BATCH_MIN, "small batches learn most from each sample")
     if training.batch_size != "auto":
         batch = _written(training.batch_size, "training.batch_size")
