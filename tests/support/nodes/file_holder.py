@@ -93,9 +93,7 @@ class FileHolder:
 
     def handlers(self) -> dict[str, Handler]:
         """The real handlers; what a mischief does is done to blobs only."""
-        made = dict(
-            blob_handlers(self.catalogue, lambda: self.champions, dict, self.incoming, UploadSpeedMeter())
-        )
+        made = dict(blob_handlers(self.catalogue, lambda: self.champions, dict, self.incoming, UploadSpeedMeter()))
         if self.substitutes:
             made |= self._substitute_handlers()
         blob = made["GET /blobs/{sha256}"]
