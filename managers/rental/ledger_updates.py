@@ -354,7 +354,7 @@ def _measure_age_s(ledger: Ledger, machine: ListedMachine, at: float) -> float:
 
 
 def _find_past_name(ledger: Ledger, provider: str, machine_id: str, name: str) -> str | None:
-    """The key of a machine in `past_machines`, if it is there."""
+    """The key of a machine in `past_machines`, if it has one."""
     for key, past in ledger.past_machines.items():
         if past.provider == provider and (past.machine_id == machine_id or (key == name and not past.machine_id)):
             return key

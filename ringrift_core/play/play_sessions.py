@@ -148,7 +148,7 @@ class PlaySessions:
         seats = replay.game.agent_of_seat  # a swap may be among the plies
         agents = [agents[seats.index(agent)] for agent in sorted(seats)]
         with self._lock:
-            self._make_room()
+            self._evict_if_full()
             session = PlaySession(recorded_game.new_game_id(), replay, agents, hints_by, self._wall())
             self._sessions[session.id] = session
             state = self._commit_and_get_state(session, 0)
@@ -294,13 +294,13 @@ class PlaySessions:
         stored = self._files.read(session_id)
         if stored is None:
             raise MissingSessionError("this game has ended or was discarded; start a new one")
-        self._make_room()
+        self._evict_if_full()
         session = restore_session(session_id, stored, self._wall())
         self._sessions[session_id] = session
         self._waiting.put(session)
         return session
 
-    def _make_room(self) -> None:
+    def _evict_if_full(self) -> None:
         """Unload a finished or idle game if there are too many; PlayBusyError if all are being played."""
         if len(self._sessions) < SESSIONS_MAX:
             return

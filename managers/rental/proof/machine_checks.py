@@ -38,7 +38,7 @@ def _next_job_step(proof: ProviderProof) -> ProofStep | None:
 
 
 def _choose_job_machine(ledger: Ledger, provider: str) -> Rental | None:
-    """Return the machine that joined first. It does not wait for the others to start."""
+    """Return the machine that joined first, so that the proof does not wait for the others to start."""
     rentals = ledger.rentals.values()
     joined = (rental for rental in rentals if rental.provider == provider and rental.phase is RentalPhase.JOINED)
     return min(joined, key=lambda rental: rental.since, default=None)

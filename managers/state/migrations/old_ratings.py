@@ -25,7 +25,7 @@ def replace_ratings(learner: Learner, ratings: tuple[AgentRating, ...], search: 
 
 
 def rebuild_history(finished: Iterable[Job], game: str) -> RunHistory:
-    """Rebuild the history of runs from before state schema 2 out of finished jobs. It has no training losses."""
+    """Rebuild the history of runs from before state schema 2 out of finished jobs, which lack training losses."""
     runs = list[RunRecord]()
     ratings = list[AgentRating]()
     for job in finished:

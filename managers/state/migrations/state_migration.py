@@ -30,7 +30,7 @@ def migrate_state(state: ClusterState) -> ClusterState:
 
 
 def _cancel_rival_jobs(state: ClusterState) -> ClusterState:
-    """Up to 0.4.0, a rival job trained the larger net between two contests of sizes. No node runs one any more."""
+    """Up to 0.4.0, a rival job trained the larger net between two contests of sizes. Nodes no longer run these."""
     table = state.jobs
     for job in state.jobs.active.values():
         if job.kind == "rival":
