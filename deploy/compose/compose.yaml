@@ -1,4 +1,4 @@
-# Three nodes on one machine; the profile `monitoring` adds Prometheus and Grafana. See docs/guide/containers.md.
+# Three nodes on one machine; the profile `monitoring` adds Prometheus and Grafana. See docs/guide/service.md.
 name: ringrift
 
 x-node: &node
@@ -11,8 +11,8 @@ x-node: &node
     RINGRIFT_P2P_HOST: 0.0.0.0
     RINGRIFT_P2P_PEERS: node-1,node-2,node-3
     # Variables, because Compose mounts secret files with their owner on the host, so the node could not read them.
-    RINGRIFT_ADMIN_TOKEN: ${RINGRIFT_ADMIN_TOKEN:?set it in .env, see docs/guide/containers.md}
-    RINGRIFT_CLUSTER_AUTH_TOKEN: ${RINGRIFT_CLUSTER_AUTH_TOKEN:?set it in .env, see docs/guide/containers.md}
+    RINGRIFT_ADMIN_TOKEN: ${RINGRIFT_ADMIN_TOKEN:?set it in .env, see docs/guide/service.md}
+    RINGRIFT_CLUSTER_AUTH_TOKEN: ${RINGRIFT_CLUSTER_AUTH_TOKEN:?set it in .env, see docs/guide/service.md}
   cpus: ${NODE_CPUS:-2} # without a limit, each node starts jobs for all cores of the machine
   read_only: true
   tmpfs: ["/tmp:exec,mode=1777"] # PyTorch loads compiled GPU kernels from there

@@ -1,4 +1,4 @@
-# Three voters, GPU workers and `ringrift serve`. See docs/guide/containers.md for the image and the Secret.
+# Three voters, GPU workers and `ringrift serve`. See docs/guide/service.md for the image and the Secret.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: ringrift

@@ -1,4 +1,4 @@
-"""Decides by which sync strategy a node gets a net and has its games copied (docs/guide/sync.md). Pure."""
+"""Decides by which sync strategy a node gets a net and has its games copied (docs/design/exchange.md). Pure."""
 
 from managers.state.cluster_state import ClusterState
 from managers.state.records.learners import Learner

@@ -1,4 +1,4 @@
-"""Takes corrupt shards out of use, so that they are fetched or played again like lost ones (docs/design/duties.md).
+"""Takes corrupt shards out of use, so that they are fetched or played again like lost ones (docs/design/runtime.md).
 
 They are renamed instead of being quarantined in the shard index. That would lower the node's count of games, and the
 state, whose counts only grow, would then ignore as many new games.

@@ -1,4 +1,4 @@
-"""Detects that the games for a training run were deleted or lost with their machines (docs/design/duties.md). Pure."""
+"""Detects that the games for a training run were deleted or lost with their machines (docs/design/runtime.md). Pure."""
 
 from managers.state.cluster_state import ClusterState
 from managers.state.ports import LaunchError

@@ -1,7 +1,7 @@
 """RequestLog: the promotion requests that this node has received, as they were sent.
 
 The replicated state records the effect of a request, but neither the path that named the net nor the order of requests.
-The log is stored (docs/formats/promotion-requests.md), so that a position means the same request after a restart.
+The log is stored (docs/formats/versions.md), so that a position means the same request after a restart.
 """
 
 import asyncio

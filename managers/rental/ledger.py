@@ -21,7 +21,7 @@ from managers.state.records.base import Count, Elo, Game, Name, StateRecord, Tex
 from ringrift_core.config.rental_section import RentalPlan
 from ringrift_core.units import HOUR_S
 
-FORMAT = "ringrift.rental/5"  # docs/formats/rental.md
+FORMAT = "ringrift.rental/5"  # docs/formats/versions.md
 MACHINE_PREFIX = "rr-"  # of the names of the machines that any cluster rents
 LISTING_S = 0.3  # time that each machine adds to a listing: Vast.ai allows a page of 25 every 5.5 s
 FRESH_S = 300.0  # an older listed price is not relied on, because the machine may have begun to run since

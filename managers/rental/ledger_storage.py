@@ -1,4 +1,4 @@
-"""Reads and writes the file of a ledger (docs/formats/rental.md); blocks on the disk."""
+"""Reads and writes the file of a ledger (docs/formats/versions.md); blocks on the disk."""
 
 from pathlib import Path
 

@@ -21,7 +21,7 @@ CHOSEN_GPUS = ("RTX 3090", "RTX 4090", "RTX 5090")  # small nets cannot use what
 CHOSEN_DISK_GB = 50  # holds the installation and the default quotas for shards and nets; twelve games fill 20 GB
 MACHINE_DOLLARS_PER_HOUR_MAX = 1.0
 CHEAP_MACHINE_DOLLARS_PER_HOUR = 0.2  # the limit on machines lets a fleet at this price reach the hourly limit
-CHOSEN_MACHINES_MAX = 300  # a larger cluster needs a leader with a free core (docs/design/size.md)
+CHOSEN_MACHINES_MAX = 300  # a larger cluster needs a leader with a free core (docs/design/deciders.md)
 
 
 def plan_for_budget(dollars: float, providers: Iterable[str], spent_dollars: float = 0.0) -> RentalPlan:

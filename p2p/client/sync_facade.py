@@ -17,7 +17,7 @@ SYNC_TARGETS = ("games", "models", "all")
 
 
 class SyncStrategy(StrEnum):
-    """The values of `exchange.strategy` (docs/guide/sync.md)."""
+    """The values of `exchange.strategy` (docs/design/exchange.md)."""
 
     HYBRID = "hybrid"
     BROADCAST = "broadcast"

@@ -1,6 +1,6 @@
 """SettingsSync: seeds the cluster's settings, and applies what has changed locally since this node's last start.
 
-The node stores the explicit values with which it last started (docs/formats/started-settings.md). Before it proposes a
+The node stores the explicit values with which it last started (docs/formats/versions.md). Before it proposes a
 change, it also stores the revision that the change will get. After a crash, the history then shows whether the change
 was made, so it is neither lost nor repeated over a later `config set`.
 """

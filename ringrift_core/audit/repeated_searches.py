@@ -3,7 +3,7 @@
 A search has noise, so two honest searches of a position differ, too. Each position is therefore searched twice: a
 reference, and a control whose evaluations are perturbed by more than rounding changes them. An honest record is farther
 from the reference than the control in at most half of the positions where they differ. Over many positions these counts
-distinguish honest players from one that plays or reports something else (docs/design/verification.md).
+distinguish honest players from one that plays or reports something else (docs/design/audits.md).
 
 A game is recorded under the net that finished it, so only positions after that net took over are compared.
 """

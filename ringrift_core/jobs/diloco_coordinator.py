@@ -1,4 +1,4 @@
-"""DiLoCo: lets other machines make some of the steps of a run (docs/design/multi-machine.md#diloco).
+"""DiLoCo: lets other machines make some of the steps of a run (docs/guide/multi-machine.md#diloco).
 
 The run never waits for them. Its node closes a round when their deltas have arrived; the run then merges these with
 its own, counts their steps as made, and writes the weights for the next round.

@@ -1,4 +1,4 @@
-"""The trial job: one seed of a training experiment, or one part of a match experiment (docs/design/experiments.md).
+"""The trial job: one seed of a training experiment, or one part of a match experiment (docs/guide/training.md).
 
 It trains all arms on the same window, plays each variant against the base from the same openings, and reports the
 counts. Its nets stay in the job's folder, and its games are not stored, so neither reaches ratings or training.

@@ -65,7 +65,7 @@ class OpponentSpec(BaseSpec):
 
 
 class GameRecordingSpec(BaseSpec):
-    """Where a job records some of its games with their search data (docs/formats/recorded-game.md)."""
+    """Where a job records some of its games with their search data (docs/formats/game-record.md)."""
 
     folder: Path
     bytes_max: Annotated[int, Field(ge=1)]  # space for the games of this kind; the oldest are deleted

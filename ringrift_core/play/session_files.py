@@ -1,4 +1,4 @@
-"""SessionFiles: keeps the games that people are playing across restarts (docs/formats/recorded-game.md)."""
+"""SessionFiles: keeps the games that people are playing across restarts (docs/formats/game-record.md)."""
 
 import logging
 import re

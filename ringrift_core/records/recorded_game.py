@@ -1,4 +1,4 @@
-"""Reads and writes recorded games: one game in a file, with what the search saw (docs/formats/recorded-game.md).
+"""Reads and writes recorded games: one game in a file, with what the search saw (docs/formats/game-record.md).
 
 This format holds a sample of the games of jobs, and the games of people. The files are only for viewing:
 nothing is learned or rated from them, so a damaged one is left out, and none is synced to the disk.

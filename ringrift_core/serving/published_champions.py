@@ -1,4 +1,4 @@
-"""The folder that `ringrift publish` writes and `ringrift serve` follows (docs/formats/published-champions.md).
+"""The folder that `ringrift publish` writes and `ringrift serve` follows (docs/formats/versions.md).
 
 The manifest names each net by its digest and holds its rating, so a reader can tell a complete copy from a partial
 one, in whatever order the files arrive. Loads no kernels.

@@ -4,7 +4,7 @@ The mean of n deltas is less noisy than one machine's delta, but moves the weigh
 it up by sqrt(n): a higher learning rate, and momentum from round to round (Chen and Huo 2016, blockwise model-update
 filtering). The net learns less with only one of them.
 
-Honest deltas of a trained net are mostly gradient noise: their cosine is only about 0.1 (docs/design/net-traffic.md).
+Honest deltas of a trained net are mostly gradient noise: their cosine is only about 0.1 (docs/design/exchange.md).
 So one round reveals only gross faults, and the direction is also tracked from round to round.
 """
 

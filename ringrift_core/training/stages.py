@@ -1,7 +1,7 @@
 """The two stages of a net's training, which the recipe and `ringrift selfplay` share. Loads no kernels.
 
 Training *draws* each sample several times. A net's stage follows from its draws and those of its ancestors.
-docs/design/recipe.md has the evidence for the numbers.
+docs/design/training.md has the evidence for the numbers.
 """
 
 import hashlib

@@ -17,7 +17,7 @@ from tests.containers.api_server import run_api_server
 from tests.support.system.prometheus_programs import require_program
 from tests.tidy import ROOT
 
-GUIDE = (ROOT / "docs/guide/containers.md").read_text()
+GUIDE = (ROOT / "docs/guide/service.md").read_text()
 WORKLOADS = ("StatefulSet/ringrift", "Deployment/ringrift-worker", "Deployment/ringrift-serve")
 
 

@@ -4,7 +4,7 @@
 
 The node starts with a champion and runs its loop until two training runs have finished. Meanwhile 40 further
 nets are added, seconds apart. One line of JSON for each machine; the exit code is 1 if any of them
-lists `faults`. docs/design/simulated-gpu.md has the limits.
+lists `faults`. CONTRIBUTING.md has the limits.
 
 Jobs are charged the CPU time of the cost model. With `--host-cpu` they are charged what they really use, so the figures
 include the cost of our own code, and depend on the host's speed and load.

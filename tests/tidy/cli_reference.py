@@ -88,7 +88,7 @@ NOTES = {
     ),
     "ringrift promote": (
         "Uses the node running in the data folder, or else starts one that only runs gauntlets "
-        "([runbook](../guide/promotion.md)). Exit code 0 if the net is champion (with `--dry-run`: would be), "
+        "([runbook](../guide/models.md#promotion)). Exit code 0 if the net is champion (with `--dry-run`: would be), "
         "1 if not or if its file cannot be installed, "
         "130 after Ctrl-C. With `--json`: `game`, `promoted`, `passed`, `dry_run`, `how` (gate or "
         "manual), `sha256`, `replaces`, `canonical_path` or null, `failure_reason` or null, `remark`, `win_rates` "
@@ -124,7 +124,7 @@ NOTES = {
         "game: `games`, `plies` (`min`, `p10`, `median`, `p90`, `max`), `wins_by_seat`, `endings` (games by reason), "
         "`distinct_openings` and `most_common_opening_games`. An opening is the first four choices."
     ),
-    "ringrift publish": "The folder's files: [format](../formats/published-champions.md).",
+    "ringrift publish": "The folder's files: [format](../formats/versions.md#published-champions).",
     "ringrift net show": (
         "Invalid checkpoints, and reading one without RingRift: [format](../formats/checkpoint.md). JSON keys: "
         "`config_key`, `arch`, `weights`, `sha256`, `version`, `trained_at`, `elo`, `parent`, `data`, `train`, "
@@ -207,7 +207,7 @@ NOTES = {
         "reported on standard error."
     ),
     "ringrift doctor": (
-        "How to run it: [the doctor](../guide/doctor.md). Exit code 1 if a check fails; warnings do not "
+        "How to run it: [the doctor](../guide/troubleshooting.md). Exit code 1 if a check fails; warnings do not "
         "count. With `--json`: `form` (`ringrift.doctor/1`), `ok`, `findings` (`check`, `level`: ok, warn or "
         "fail, `text`, `advice`)."
     ),

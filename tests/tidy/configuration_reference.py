@@ -33,7 +33,7 @@ Later sources override earlier ones, setting by setting:
 5. environment variables
 6. the command line
 
-Where a description says that *the plan chooses* a value, the [recipe](../design/recipe.md) does so until a source
+Where a description says that *the plan chooses* a value, the [recipe](../design/training.md) does so until a source
 other than the defaults sets it.
 
 The settings file is YAML, with settings grouped in sections. `config/unified_loop.yaml` has the most common ones.

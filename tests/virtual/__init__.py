@@ -1,1 +1,1 @@
-"""Tests of whole nodes on virtual time (docs/design/virtual-cluster.md)."""
+"""Tests of whole nodes on virtual time (CONTRIBUTING.md)."""

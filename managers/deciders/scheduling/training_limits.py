@@ -16,7 +16,7 @@ from ringrift_core.config.settings_sections import MACHINES_MAX
 
 # One GPU in this many may train. Drawing a sample costs less than searching it, so the others keep that one busy.
 GPUS_PER_SHARE = 5
-# One trainer and the most players that were measured to speed it up (docs/design/recipe.md#evidence).
+# One trainer and the most players that were measured to speed it up (docs/design/training.md#evidence).
 # The measurement used CPUs; the same ratio is assumed for GPUs.
 GPUS_PER_TRAINER = 16
 GUEST_GPUS_MAX = 8  # at most this many GPUs of a guest count, whatever it claims

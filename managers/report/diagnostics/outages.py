@@ -1,6 +1,6 @@
 """Detects nodes that are down, a quorum that is at risk or lost, and a cluster in which nobody computes; pure.
 
-An expected absence has the severity INFO: it is recorded, but alerts nobody (docs/guide/notifications.md).
+An expected absence has the severity INFO: it is recorded, but alerts nobody (docs/guide/monitoring.md).
 """
 
 import math

@@ -1,4 +1,4 @@
-"""Migrates the JSON of a rental ledger from an earlier version (docs/formats/rental.md). Pure."""
+"""Migrates the JSON of a rental ledger from an earlier version (docs/formats/versions.md). Pure."""
 
 from typing import Any
 

@@ -10,7 +10,7 @@ GET  /admin/rollback/{game}    whether the champion should be rolled back
 POST /admin/rollback/{game}/baseline   {"metrics"}: stored as the baseline of the current champion
 
 `model_path` names a file under `models/` of the node that receives the request; a child process reads it. The numbers
-of tickets are described in docs/formats/promotion-requests.md.
+of tickets are described in docs/formats/versions.md.
 
 `POST /admin/distribute-model` requests a net on all nodes. They install the champion automatically, so the result
 depends on the net:

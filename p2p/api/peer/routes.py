@@ -132,7 +132,7 @@ PEER_ROUTES = (
         HeartbeatResponse,
         NodeReport,
     ),
-    get("/cluster/gossip", "a WebSocket for gossip with a member (docs/design/gossip.md)", None, NODES, GOSSIP),
+    get("/cluster/gossip", "a WebSocket for gossip with a member (docs/design/membership.md)", None, NODES, GOSSIP),
     Route(
         "POST",
         "/cluster/event",

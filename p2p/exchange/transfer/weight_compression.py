@@ -1,4 +1,4 @@
-"""Byte planes: a lossless content encoding for files of floating-point weights (docs/design/net-traffic.md).
+"""Byte planes: a lossless content encoding for files of floating-point weights (docs/design/exchange.md).
 
 The bytes of a frame are grouped by their offset modulo four, like HDF5's shuffle filter. In a net that is rounded to
 bfloat16 two of these planes are zero, the exponents compress well, and the mantissas are sent as they are.

@@ -4,7 +4,7 @@
     Service(name="GOSSIP", run=partial(gossip.run, describe))
     gossip.member_observations()        # what this node knows of every member
 
-The protocol itself is p2p/gossip (docs/design/gossip.md). A node that knows nobody yet, or has not heard from some
+The protocol itself is p2p/gossip (docs/design/membership.md). A node that knows nobody yet, or has not heard from some
 members of the replicated state, connects to one of them at a time; the members then exchange the rest.
 """
 

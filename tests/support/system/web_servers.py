@@ -1,4 +1,4 @@
-"""Real web servers in front of a node on loopback, configured with the blocks of docs/guide/web-server.md."""
+"""Real web servers in front of a node on loopback, configured with the blocks of docs/guide/service.md."""
 
 import os
 import re
@@ -60,7 +60,7 @@ def find_program(name: str) -> str | None:
 
 def guide_block(name: str, *, tls: bool, node_certificate: Path | None = None) -> str:
     """The guide's block for a server, with or without TLS towards browsers and towards the node."""
-    guide = (ROOT / "docs" / "guide" / "web-server.md").read_text()
+    guide = (ROOT / "docs" / "guide" / "service.md").read_text().partition("## Behind a web server")[2]
     (block,) = re.findall(f"```{LANGUAGES[name]}\n(.*?)```", guide, re.DOTALL)
     changes = [*([] if tls else [WITHOUT_TLS[name]]), *([TO_TLS[name]] if node_certificate else [])]
     if tls and name == "caddy":  # which would get a certificate from the internet

@@ -1,1 +1,1 @@
-"""Whole nodes in this process, on virtual time (docs/design/virtual-cluster.md). Open cluster.py first."""
+"""Whole nodes in this process, on virtual time (CONTRIBUTING.md). Open cluster.py first."""
