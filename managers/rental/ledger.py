@@ -315,6 +315,7 @@ class Ledger(StateRecord):
     fleet: Annotated[str, Field(pattern="^([0-9a-f]{8})?$")] = ""  # replaces `cluster` in names, after a restore
     earlier_fleets: dict[str, Time] = Field(default_factory=dict)  # those of restored backups, and since when
     ends_earlier_fleets: bool = False  # `end_all_at` also applies to their machines
+    folder_inode: int = 0  # of the folder in which the renter keeps this file; a copy of that folder has another
 
     @model_validator(mode="before")
     @classmethod

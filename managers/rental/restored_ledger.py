@@ -1,4 +1,4 @@
-"""The ledger with which a restored cluster starts (docs/formats/backup.md). Pure.
+"""The ledger with which a restored cluster or a copied data folder starts (docs/formats/backup.md). Pure.
 
 The cluster that made the backup may still be running, as when its owner rehearses a restore. So the restored one gives
 its machines new names, and neither side adopts or destroys the other's. The earlier machines are counted, and are left

@@ -5,6 +5,7 @@ from pathlib import Path
 
 from managers.rental.ledger import Ledger
 from managers.rental.ledger_storage import read_ledger, write_ledger
+from ringrift_core.storage import make_folder
 
 
 class LedgerFile:
@@ -16,6 +17,11 @@ class LedgerFile:
     async def read(self) -> Ledger | None:
         """Return the stored ledger, or None if there is none. Raise StorageError if it is damaged."""
         return await asyncio.to_thread(read_ledger, self._path)
+
+    async def read_folder_inode(self) -> int:
+        """Return what tells the file's folder from a copy of it."""
+        await asyncio.to_thread(make_folder, self._path.parent)
+        return (await asyncio.to_thread(self._path.parent.stat)).st_ino
 
     async def write(self, ledger: Ledger) -> None:
         """Store a ledger durably. Raise StorageError if that fails."""

@@ -31,7 +31,7 @@ def find_account_conditions(ledger: Ledger, now: float) -> Iterator[Condition]:
         yield Condition(
             type=ConditionType.RENTAL_BLOCKED,
             reason="EarlierMachines",
-            message=f"The cluster whose backup was restored here still has {count_with_noun(count, 'rented machine')}.",
+            message=f"The original of this restored or copied cluster has {count_with_noun(count, 'rented machine')}.",
             detail="They are left alone, and their cost counts against the budget here too.",
             remedy="If that cluster is lost, run `ringrift rent --end-all`; a stopped machine's disk is still billed.",
             node=ledger.node,

@@ -32,6 +32,8 @@ from managers.rental.ledger_updates import (
 from managers.rental.limits import first_lifetime_s
 from managers.rental.plan_edits import apply_budget_at_start, describe_plan_values, find_plan_differences
 from managers.rental.provider import MachineLaunchSpec, Provider
+from managers.rental.restored_ledger import build_restored_ledger
+from managers.rental.spending_history import SpendingHistory
 from managers.rental.traffic_costs import READING_S
 from managers.rental.typed_replace import replace
 from managers.rental.view_builder import RenterObservations
@@ -105,6 +107,7 @@ class RentalService:
         self._providers: dict[str, Provider] = {}
         self._saved_ledger = Ledger(cluster=node.state.cluster_id[:8] or "0" * 8, node=node.name)
         self._started_since_boot_s = seconds_since_boot()
+        self._folder_inode = 0
         self._read_error = ""  # why the stored ledger was discarded
         self._plan_conflicts: list[str] = []  # fields of the plan in the settings that did not take effect
         self._wakes = set[asyncio.Event]()  # setting these makes the services run at once
@@ -117,7 +120,11 @@ class RentalService:
         )
 
     async def __aenter__(self) -> Self:
-        self._saved_ledger = await self._load_ledger()
+        self._saved_ledger = ledger = await self._load_ledger()
+        self._folder_inode = await self._file.read_folder_inode()
+        if ledger.node == self._node.name and ledger.folder_inode not in {0, self._folder_inode}:
+            logger.warning("this data folder is a copy, so it leaves the rented machines of its original alone")
+            self._saved_ledger = build_restored_ledger(ledger, SpendingHistory(), ledger.cluster, self._node.clock())
         if self._keys and self._settings.source is None:
             try:
                 self.package = await asyncio.to_thread(build_source_package)
@@ -260,6 +267,7 @@ class RentalService:
         ledger = take_over_ledger(self._saved_ledger, grant, settings.plan, self._node.clock(), settings.lag_seconds)
         if before is not None and before.node != self._node.name:
             ledger = assume_deadlines(ledger, settings, renewed_at=before.until - LEASE_S)
+        ledger = replace(ledger, folder_inode=self._folder_inode)
         self._plan_conflicts = find_plan_differences(settings.plan, ledger.plan)
         cluster = self._create_cluster_adapter()
         order = partial(self._build_order, cluster)

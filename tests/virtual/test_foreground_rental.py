@@ -1,5 +1,6 @@
 """The node that `rent --budget` starts: restarts, signals and the end of its rental."""
 
+import shutil
 import signal
 import time
 from functools import partial
@@ -62,6 +63,18 @@ def test_a_service_that_restarts_keeps_its_machines_and_its_budget(cluster, owne
     owner.rent()
     assert owner.market.existing() == machines
     assert owner.ledger.unspent_dollars < owner.ledger.plan.budget_dollars == 50
+
+
+def test_a_copy_of_the_data_folder_leaves_the_machines_of_the_original_alone(cluster, owner):
+    machines = owner.market.existing()
+    cluster.kill("a")
+    original = (cluster.folder / "a").rename(cluster.folder / "original")
+    shutil.copytree(original, cluster.folder / "a", ignore=shutil.ignore_patterns("*.sock"))
+    owner.rent()
+    time.sleep(10)
+    assert "EarlierMachines" in [condition["reason"] for condition in cluster.request("a")["conditions"]]
+    owner.leave()
+    assert owner.market.existing() == machines
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGHUP])

@@ -285,6 +285,9 @@ class Owner:
     async def write(self, ledger):
         self.stored = ledger
 
+    async def read_folder_inode(self):
+        return 1
+
     async def drain(self, _node):
         return SimpleNamespace(done=True)
 
