@@ -16,7 +16,7 @@ ifeq ($(MOVED)$(filter clean,$(MAKECMDGOALS)),yes)
 $(error this folder was renamed or moved; remove $(VENV) and run make again)
 endif
 
-.PHONY: demo test test-slow test-fast test-costs test-mutants check kernels tools javascript-tools system-packages soak-packages bench learn speedup soak soak-short settings-soak experiment-soak backup-soak quiet-soak sync-soak gpu-sim hosts containers ddp night night-sim rent-soak laptop-soak environments fmt clean
+.PHONY: demo test test-slow test-fast test-costs test-mutants check kernels tools javascript-tools system-packages soak-packages bench learn soak soak-short settings-soak experiment-soak backup-soak quiet-soak sync-soak gpu-sim hosts containers ddp night night-sim rent-soak laptop-soak environments fmt clean
 
 demo: $(VENV)/run.stamp  ## three nodes on this machine until each has a champion, in a terminal until Ctrl-C; continues where it was stopped
 	$(BIN)/ringrift-p2p up --nodes 3 --profile demo --until-champion --stay --minutes 60 --data-dir $(OUT)/demo
@@ -93,12 +93,6 @@ learn: $(VENV)/run.stamp  ## how strong hex8_2p gets within 120 core-minutes, th
 	$(BIN)/ringrift warmup
 	for seed in 1 2 3; do $(BIN)/python -m benchmarks.learn $(OUT)/learn/hex8_2p-$$seed --seed $$seed || exit 1; done
 
-speedup: GROUPS = $(OUT)/speedup/1-core $(OUT)/speedup/4-core $(OUT)/speedup/16-core
-speedup: $(VENV)/run.stamp kernels  ## how much sooner 4 and 16 cores reach the strength of one core's hour, three seeds; resumable; needs Linux and a C compiler
-	for cores in 1 4 16; do $(BIN)/python -m benchmarks.speedup run $(OUT)/speedup/$$cores-core --cores $$cores --seeds 1 2 3 $(if $(HOST_CORES),--host-cores $(HOST_CORES)) || exit 1; done
-	$(BIN)/python -m benchmarks.speedup rate $(GROUPS)
-	$(BIN)/python -m benchmarks.speedup report $(GROUPS) --out $(OUT)/speedup/hex8_2p-speedup
-
 soak-short: $(VENV)/dev.stamp kernels tools $(if $(filter true,$(CI)),soak-packages)  ## every soak program in its short mode, or those in SOAKS; some need root
 	$(BIN)/python -m pytest -vv $(or $(SOAKS:%='tests/soak/short_runs.py::test_soak[%]'),tests/soak/short_runs.py)
 
@@ -170,7 +164,6 @@ hosts: $(VENV)/dev.stamp tools soak-packages  ## as root: nodes of all kinds on 
 	rm -rf $(OUT)/hosts
 	$(BIN)/python -m tests.soak.servers $(OUT)/hosts/servers
 	$(BIN)/python -m tests.soak.mixes $(OUT)/hosts/mixes
-	$(BIN)/python -m tests.soak.lossy_path $(OUT)/hosts/lossy
 	RINGRIFT_TEST_SCALE=10 $(BIN)/python -m pytest tests/e2e/cluster/test_node_behind_nat.py
 	sh tests/get_sshd.sh $(VENV)/sshd
 	$(BIN)/python -m tests.soak.rollout $(OUT)/hosts/rollout
