@@ -3,8 +3,8 @@
 import pytest
 
 from ringrift_core.config.schema import Settings
-from tests.sim.cluster.machine_speeds import SMALL, GpuMachines
-from tests.sim.cluster.simulator import ClusterSim, FaultRates, SimPlan
+from tests.sim.cluster.machine_speeds import GpuMachines
+from tests.sim.cluster.simulator import ClusterSim, SimPlan
 
 GAME = "hex8_2p"
 LOOK_S = 20.0
@@ -35,18 +35,6 @@ def test_selfplay_keeps_the_gpus_busy_training_always_has_one_and_no_core_idles(
     assert trained_on_gpu == trained > 0
     assert busy / looks == pytest.approx(2, abs=0.2)
     assert idle_cores / looks < 1, "the time that jobs take to end and to begin"
-
-
-def test_one_core_nodes_that_share_runs_keep_learning_through_crashes_and_leader_changes():
-    training = {"machines": 3, "steps": 1500, "passes": 100}  # runs that are long enough for helpers to join
-    settings = Settings.model_validate({"games": (GAME,), "training": training})
-    sim = ClusterSim(SimPlan(1, settings, dict.fromkeys("abc", 1), machines=SMALL, faults=FaultRates(until_s=3600)))
-    sim.run(3600)
-    assert {"failed", "lost"} & {job.status for job in sim.state.jobs.finished.values() if job.kind == "helper"}
-    calm_at = sim.now()
-    sim.run(3600)
-    later = {(job.kind, job.status) for job in sim.state.jobs.finished.values() if (job.started_at or 0) > calm_at}
-    assert later >= {("training", "succeeded"), ("gauntlet", "succeeded"), ("helper", "cancelled")}
 
 
 def lan(mbit):

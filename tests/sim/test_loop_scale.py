@@ -4,8 +4,9 @@ from itertools import groupby
 
 import pytest
 
+from ringrift_core.config.schema import Settings
 from tests.property import SCALE
-from tests.sim.cluster.simulator import ClusterSim
+from tests.sim.cluster.simulator import ClusterSim, SimPlan
 from tests.sim.scale import HOUR_S, last_hour, plan_of
 
 HOURS = 2 if SCALE == 1 else 24
@@ -33,3 +34,23 @@ def test_nets_keep_coming_rows_are_used_and_gpus_are_busy(gpus, least):
     assert gpus == 0 or found.lost <= 0.03
     if gpus == 10:
         check_that_a_search_is_kept(sim)
+
+
+@pytest.mark.parametrize("cores", [1, 2])
+def test_no_game_starves_although_others_train_and_are_evaluated(cores):
+    games = ("hex8_2p", "hex8_3p", "square8_2p", "square8_4p")
+    settings = Settings.model_validate(
+        {
+            "games": games,
+            "selfplay": {"bootstrap": "none", "minutes_per_job": 10.0},
+            "training": {"trigger_threshold_games": 120, "bootstrap_steps": 30, "steps": 30},
+            "jobs": {"hang_seconds": 120.0},
+        }
+    )
+    sim = ClusterSim(SimPlan(4, settings, {"a": cores}, without=frozenset({"ROLLBACK"})))
+    sim.run(2 * HOUR_S)
+    sim.owner.crash(1.0)  # what runs is counted when it ends
+    played_s = [sim.owner.played_s.get(game, 0.0) for game in games]
+    least = settings.scheduler.min_share_per_game(len(games))
+    assert min(played_s) >= 0.5 * least * sum(played_s), played_s
+    assert all(sim.state.learner(game).nets for game in games)

@@ -56,7 +56,6 @@ if TYPE_CHECKING:
 
 SHARD_S = 30.0  # between two shards of an own node
 PLENTY = 1000 * GB  # of memory
-FUTURE_S = 3600.0  # by which the clock that dates files may be ahead
 
 
 @dataclass(slots=True, eq=False)
@@ -97,7 +96,6 @@ class FakeNode:
     is_audited: bool = False
     up: bool = False
     joined: bool = False
-    cut_until_t: float = 0.0
     running: dict[str, JobAttempt] = field(default_factory=dict)
     disk: dict[str, SelfplayOutput] = field(default_factory=lambda: defaultdict(SelfplayOutput))  # by configuration
     written: list[Shard] = field(default_factory=list)
@@ -106,7 +104,6 @@ class FakeNode:
     training_gpu_s: float = 0.0  # for which its finished runs have kept a GPU busy
     owed_s: float = 0.0  # core-seconds that audits take from its selfplay
     played_s: dict[str, float] = field(default_factory=dict)  # core-seconds of selfplay, by configuration
-    canary_s: dict[str, float] = field(default_factory=dict)  # seconds of shadow tournaments, by configuration
     grants: GpuAllocator = field(default_factory=lambda: GpuAllocator(lambda _devices: 1))
     _changed: dict[str, None] = field(default_factory=dict)  # jobs that it has yet to look up in the state
     _is_woken: bool = False
@@ -122,7 +119,7 @@ class FakeNode:
     @property
     def reachable(self) -> bool:
         """Whether it hears and is heard."""
-        return self.up and self.sim.t >= self.cut_until_t
+        return self.up
 
     @property
     def missing_bytes(self) -> float:
@@ -188,11 +185,6 @@ class FakeNode:
         if down_s < inf:
             self.sim.after(down_s, self.begin)
 
-    def cut(self, seconds: float) -> None:
-        """Nobody hears it, it hears nobody; it works on."""
-        self.cut_until_t = max(self.cut_until_t, self.sim.t + seconds)
-        self.sim.after(seconds, self.wake)
-
     def _joined(self, result: CommandResult) -> None:
         assert result.accepted, result.reason
         self.joined = True
@@ -219,14 +211,14 @@ class FakeNode:
         """A job of this node has changed, or something else that concerns it."""
         if job is not None:
             self._changed[job] = None
-        if self.sim.plan.wakes and not self._is_woken:
+        if not self._is_woken:
             self._is_woken = True
             self.sim.after(float(self.sim.rng.uniform(0.05, 2.0)), self.reconcile)
 
     def reconcile(self) -> None:
         """Start and stop what the state says."""
         state, self._is_woken = self.sim.state, False
-        if not self.reachable or "JOB_MANAGER" in self.sim.plan.without:
+        if not self.reachable:
             return
         jobs = filter(None, map(state.jobs.active.get, (*self.running, *self._changed)))
         life = (self.name, self.session)
@@ -262,15 +254,8 @@ class FakeNode:
         if job.kind == "selfplay":
             attempt.played_t = self.sim.t + self.machines.start_s
             self._set_net(attempt, job.task.model)
-        rng, settings = self.sim.rng, self.sim.settings
-        bad = self.sim.faulty and rng.random() < self.sim.plan.faults.failing_share
-        if bad and rng.random() < 0.5:
-            after_s = float(rng.uniform(1, 100))
-            why = "not enough memory" if int(after_s) % 2 else "it crashed"
-            self._later(attempt, after_s, lambda: self._failed(attempt, why))
-        elif bad:  # it hangs, and is ended for that
-            self._later(attempt, settings.jobs.hang_seconds, lambda: self._failed(attempt, "no report"))
-        elif attempt.run:
+        rng = self.sim.rng
+        if attempt.run:
             self._advance(attempt, train(self, attempt))
         elif job.kind == "helper":
             claim_gpus(self, attempt, job.task.training, is_ddp=job.task.engine == "ddp")
@@ -324,8 +309,6 @@ class FakeNode:
         game, lasted_s = attempt.job.game, self.sim.t - attempt.began_t - attempt.yielded_s
         if attempt.job.kind == "selfplay":
             self.played_s[game] = self.played_s.get(game, 0.0) + lasted_s * attempt.job.cores
-        if attempt.job.kind == "canary":
-            self.canary_s[game] = self.canary_s.get(game, 0.0) + lasted_s
 
     def _forget(self, attempt: JobAttempt) -> None:
         self._end(attempt)
@@ -421,7 +404,7 @@ class FakeNode:
         output = self.disk[shard.game]
         output.games += shard.games
         output.rows += shard.rows
-        output.newest_at = shard.at + (float(self.sim.rng.uniform(0, FUTURE_S)) if self.sim.faulty else 0.0)
+        output.newest_at = shard.at
 
     def flush(self) -> None:
         """Write and count its games now, as a draining node does."""
@@ -477,8 +460,6 @@ class FakeNode:
         if session != self.session or not self.up:
             return
         sim.after((PACK_S if self.is_guest else SHARD_S) * sim.plan.coarseness, lambda: self._tick(session))
-        if not sim.plan.wakes:
-            self.reconcile()
         self._write_shards()
         if sim.t >= self._count_t:
             self._count()
@@ -495,7 +476,7 @@ class FakeNode:
     def _count(self) -> None:
         """Report its games, as the data counter does."""
         sim, counter, self._count_t = self.sim, self._counter, self.sim.t
-        if counter is None or counter.busy or "DATA_COUNTER" in sim.plan.without:
+        if counter is None or counter.busy:
             return
         for game, output in self.disk.items():
             known = sim.state.learner(game).data.get(self.name)

@@ -21,11 +21,7 @@ class InvariantChecker:
     world: HiddenStrengths
     fences: dict[str, int] = field(default_factory=dict)  # the assignment that counts, by job
     completed: set[str] = field(default_factory=set)
-    queue_max: int = 0
     cores_max: int = 0  # ever: the jobs of machines that have left wait for the next ones
-    refused: int = 0
-    late: int = 0  # completions that came with another fence, or for a job that had ended
-    repeated: int = 0
 
     def applied(
         self, before: ClusterState, command: CommandEnvelope, after: ClusterState, result: CommandResult
@@ -34,12 +30,9 @@ class InvariantChecker:
         body = command.body
         known = before.answered.get(command.client)
         if known is not None and command.sequence <= known.sequence:
-            self.repeated += 1
             assert after is before, "a repeated command changed something"
             return
         if not result.accepted:
-            self.refused += 1
-            self.late += isinstance(body, Complete)
             assert after.jobs is before.jobs
             assert after.learners is before.learners
             return
@@ -116,7 +109,6 @@ class InvariantChecker:
         self.cores_max = max(self.cores_max, sum(member.cores for member in state.members.values()))
         bound = 2 * self.cores_max + 4 * len(self.settings.games)
         assert len(state.jobs.active) <= bound, f"{len(state.jobs.active)} jobs wait or run, {bound} would be many"
-        self.queue_max = max(self.queue_max, len(state.jobs.active))
 
     def _cores(self, state: ClusterState, node: str) -> None:
         scheduler, member = SelfplayScheduler(self.settings), state.members[node]

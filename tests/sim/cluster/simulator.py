@@ -1,11 +1,10 @@
-"""The cluster simulator: the shipped deciders and reducer in virtual time, fake nodes, faults drawn by seed.
+"""The cluster simulator: the shipped deciders and reducer in virtual time, with fake nodes.
 
-    sim = Loop(Plan(seed=7, settings=settings, nodes={"a": 4}, faults=Faults(until_s=1800)))
+    sim = ClusterSim(SimPlan(seed=7, settings=settings, nodes={"a": 4}))
     sim.run(3600)
 
-Commands travel as bytes, each of a client with running numbers, and are asked again until there is an answer; what was
-decided is carried out while the state goes on. After every command tests/sim/cluster/invariants.py looks at it. One
-seed replays everything.
+It answers questions of money and size, which need hours or hundreds of machines; tests/virtual has the random faults.
+After every command, invariants.py checks the state. One seed replays everything.
 
 Its parts run the shipped rules for games (shards.py), nets (nets.py), audits (verification.py) and renting (fleet.py).
 night.py, scale.py, large_cluster.py and rental_runs.py are scenarios for it.
@@ -40,16 +39,12 @@ from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState, CommandResult, TransitionKind, is_large_cluster
 from managers.state.commands import (
     AddNet,
-    Cancel,
     CommandEnvelope,
     CommandPayload,
-    HaltAll,
     Promote,
-    ResumeAll,
     decode,
     encode,
 )
-from managers.state.records.learners import NetStatus
 from managers.state.reducers.apply_command import apply
 from managers.state.state_machine import StateMachine
 from p2p.exchange.replication.placement import LiveNodes
@@ -71,28 +66,12 @@ WAKE_S = 6.0  # within which a decider looks after something has changed
 REST_S = 120.0  # between two looks of the rollback at a configuration without new games: they cost milliseconds
 FOLLOW_UP_S = 3.0  # time for the commands of one decider to take effect
 HISTORY_JOBS = 5  # finished jobs of each game and kind that a simulation in rounds keeps
-MEDDLED_MAX = 5  # reigns, after which people leave a configuration alone
 UNWOKEN_S = {"AUTO_PROMOTION": PASS_S, "ROLLBACK": ROLLBACK_S}  # real intervals of deciders that changes do not wake
 NEW_NET = {TransitionKind.CURRENT_CHANGED, TransitionKind.CHAMPION_PROMOTED, TransitionKind.CHAMPION_ROLLED_BACK}
 WOKEN_BY_SELFPLAY = {
     TransitionKind.JOB_QUEUED: ("DISPATCHER",), TransitionKind.JOB_LEASED: (), TransitionKind.JOB_STARTED: (),
 }  # fmt: skip
 Decide = Callable[[ClusterState, float], Decision]
-Told = Callable[[ClusterState, ClusterState, CommandResult], None]
-
-
-@dataclass(frozen=True, slots=True)
-class FaultRates:
-    """How much goes wrong, until when."""
-
-    until_s: float = 0.0
-    every_s: float = 120.0  # mean time between faults of nodes, of who decides, of clocks
-    lost_share: float = 0.05  # of commands, on the way there or back; as many come twice
-    failing_share: float = 0.15  # of attempts that fail or hang
-
-
-def nobody(_before: ClusterState, _after: ClusterState, _result: CommandResult) -> None:
-    """Who listens where nobody does."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,10 +81,7 @@ class SimPlan:
     seed: int
     settings: Settings
     nodes: Mapping[str, int] = field(default_factory=lambda: {"a": 4})  # cores by name
-    faults: FaultRates = FaultRates()
-    without: frozenset[str] = frozenset()  # parts that are left out
-    wakes: bool = True  # False: nobody is told that something has changed
-    told: Told = nobody  # of every command, as a node tells its events
+    without: frozenset[str] = frozenset()  # deciders that are left out
     gpus: Mapping[str, int] = field(default_factory=dict)  # by name; none where nothing is said
     memory_bytes: Mapping[str, int] = field(default_factory=dict)  # the same; 0: the node does not say
     machines: UniformMachines = field(default_factory=UniformMachines)
@@ -133,7 +109,6 @@ class ClusterSim(Timeline):
         self.checks = InvariantChecker(plan.settings, self.world)
         self.waits: dict[str, tuple[Condition, ...]] = {}
         self.history: list[tuple[float, CommandEnvelope, CommandResult]] = []
-        self._ahead_s = 0.0  # of the loop's clock, after jumps
         self.nodes = {
             name: FakeNode(self, name, cores, plan.machines, plan.gpus.get(name, 0), plan.memory_bytes.get(name, 0))
             for name, cores in plan.nodes.items()
@@ -151,21 +126,14 @@ class ClusterSim(Timeline):
                 self._adopt_bundled_net(game)
         if plan.round_s:
             self.every(plan.round_s, self._shorten_job_history)
-        if plan.faults.until_s:
-            self.after(float(self.rng.exponential(plan.faults.every_s)), self._fault)
 
     # ---- time ----
 
     def now(self) -> float:
         """The loop's clock: unix seconds that never fall."""
-        return BEGAN_AT + self.t + self._ahead_s
+        return BEGAN_AT + self.t
 
     # ---- the state ----
-
-    @property
-    def faulty(self) -> bool:
-        """Whether things still go wrong."""
-        return self.t < self.plan.faults.until_s
 
     def apply(self, content: bytes) -> CommandResult:
         """Bring a command to the state, as the log does."""
@@ -174,14 +142,13 @@ class ClusterSim(Timeline):
         if self.plan.is_checked:
             self.checks.applied(before, command, self.state, result)
             self.history.append((self.t, command, result))
-        self.plan.told(before, self.state, result)
         self.load.record_command(result)
         self._notify(result)
         return result
 
     def _notify(self, result: CommandResult) -> None:
         """Wake the deciders, and the nodes that a command concerns."""
-        if result.accepted and self.plan.wakes and not self.plan.round_s:
+        if result.accepted and not self.plan.round_s:
             self.control.wake(result)
         for change in result.transitions:
             if change.job is not None and change.node in self.nodes:
@@ -230,63 +197,6 @@ class ClusterSim(Timeline):
         self.people.propose(Promote(game=game, candidate=name, expected=champion, how="manual", reason="a person"))
         return name
 
-    def cancel(self, job: str) -> None:
-        """A person ends a job."""
-        self.people.propose(Cancel(job=job, reason="a person"))
-
-    def halt(self) -> None:
-        """A person stops everything."""
-        self.people.propose(HaltAll(by="people", reason="a look"))
-
-    def resume(self) -> None:
-        """A person lets it go on."""
-        self.people.propose(ResumeAll(by="people"))
-
-    # ---- faults ----
-
-    def _fault(self) -> None:
-        if not self.faulty:
-            return
-        node = self.nodes[str(self.rng.choice(list(self.nodes)))]
-        down_s = float(self.rng.choice([3.0, 30.0, 200.0]))
-        for game in self.settings.games:
-            self._usurp(game)
-        match int(self.rng.integers(7)):
-            case 0 | 1:
-                node.crash(down_s)
-            case 2 | 3:
-                node.cut(down_s)
-            case 4:
-                self.control.restart()
-            case 5:
-                self._meddle(str(self.rng.choice(self.settings.games)))
-            case _:  # the machine's clock is put forward; whoever decides next goes on from the latest known time
-                self._ahead_s += float(self.rng.choice([5.0, 600.0, 36_000.0]))
-                self.control.restart()
-        self.after(float(self.rng.exponential(self.plan.faults.every_s)), self._fault)
-
-    def _usurp(self, game: str) -> None:
-        """Somebody who decided long ago, or wrongly, promotes any net in the place of any other."""
-        learner = self.state.learner(game)
-        if not learner.nets:
-            return
-        one, other = (learner.nets[str(name)] for name in self.rng.choice(list(learner.nets), 2))
-        for expected in (learner.champion, other.sha256):
-            body = Promote(
-                game=game, candidate=one.sha256, expected=expected, how="gate", evidence=one.gauntlet, reason="late"
-            )
-            self.people.propose(body)
-
-    def _meddle(self, game: str) -> None:
-        """A person makes another champion, just when a candidate has passed against the old one if there is one."""
-        learner = self.state.learner(game)
-        if learner.champion is None or len(learner.reigns) > MEDDLED_MAX or not self.faulty:
-            return
-        if any(net.status is NetStatus.PASSED for net in learner.nets.values()):
-            self.force(game, self.world.elo[learner.champion] + float(self.rng.normal(0, 50)))
-        else:
-            self.after(float(self.rng.uniform(0.5, 2.0)), lambda: self._meddle(game))
-
 
 class SimProposer:
     """Asks for one command after the other, each until there is an answer, as the real `Proposer` does."""
@@ -329,18 +239,11 @@ class SimProposer:
     def _arrive(self, content: bytes) -> None:
         if self.is_fenced:
             return
-        sim, rng = self._sim, self._sim.rng
-        lost = rng.random() if sim.faulty else 1.0
-        share = sim.plan.faults.lost_share
-        if not self._reachable() or lost < share / 2:  # on the way there
+        if not self._reachable():
             self._again(content)
             return
-        result = sim.apply(content)
-        if sim.faulty and rng.random() < share:  # comes once more, much later
-            sim.after(float(rng.uniform(1, 300)), lambda: void(sim.apply(content)))
-        if lost < share:  # on the way back
-            self._again(content)
-        elif not self.ended:
+        result = self._sim.apply(content)
+        if not self.ended:
             _, then = self._queue.pop(0)
             then(result)
             self._next()
@@ -473,7 +376,3 @@ class SimLeader:
                 self._settled[game] = seen, self._sim.t
                 due[game] = learner
         return self._rollback.decide(state.model_copy(update={"learners": due}), now)
-
-
-def void(_result: CommandResult) -> None:
-    """Nobody listens to this answer."""
