@@ -16,6 +16,7 @@ from ringrift_core.training.stages import BUNDLED_DRAWS
 
 SAMPLES_PER_GAME = 60  # assumed until a game has been played
 BUNDLED_SIZE = "nano"
+BACK_TO_BACK_S = 15.0  # a run that is queued this soon after the last one ended had its samples waiting by then
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +32,7 @@ class GameSamples:
     played: int = 0
     outdated: int = 0  # played by the weaker nets that the bundled net has replaced
     new: int = 0  # played since the latest finished run was queued
-    backlog: int = 0  # piled up for one run: for the latest or for the next, whichever is more
+    backlog: int = 0  # piled up because training was busy
     samples_per_game: float = SAMPLES_PER_GAME
 
 
@@ -125,15 +126,26 @@ def _is_untested(net: NetRecord) -> bool:
 
 
 def _count_backlog(state: ClusterState, learner: Learner) -> int:
-    """Count the samples that one run has to read. The latest run counts too, or this would fall to 0 with each run."""
+    """Count the samples that piled up while a run was being trained.
+
+    A backlog begins when more samples arrive during a run than it reads, and lasts while runs follow back to back.
+    Samples that find the trainer idle are not a backlog, however many arrive at once.
+    """
     waiting = learner.untrained_data.rows
+    history = learner.history
     for job in state.jobs.active_for_game(learner.game, "training"):
         if job.task.kind == "training":
             since_queued = min(waiting, learner.total_data.rows - job.task.rows_made)
-            return max(since_queued, waiting - since_queued)
+            being_read = waiting - since_queued
+            if history and job.queued_at - history[-1].ended_at < BACK_TO_BACK_S:
+                return max(since_queued, being_read)
+            return since_queued if since_queued > being_read else 0
 
-    if len(learner.history) < 2:
-        return waiting
-    latest_games = learner.history[-1].games - learner.history[-2].games
+    if not history or state.now - history[-1].ended_at >= BACK_TO_BACK_S:
+        return 0
     total = learner.total_data
-    return max(waiting, latest_games * total.rows // max(1, total.games))
+    latest_games = history[-1].games - (history[-2].games if len(history) > 1 else 0)
+    was_read = latest_games * total.rows // max(1, total.games)
+    if len(history) > 1 and history[-1].started_at - history[-2].ended_at < BACK_TO_BACK_S:
+        return max(waiting, was_read)
+    return waiting if waiting > was_read else 0

@@ -1,7 +1,7 @@
 """The learning recipe: `plan_game` returns how a game is played, trained and tested next; pure.
 
 The plan depends on the game, its samples so far and the written settings, and never on the machines. A value that a
-user has written replaces the plan's. docs/design/recipe.md has the recipe as a table, and the evidence for it.
+user has written replaces the plan's. docs/design/training.md has the recipe as a table, and the evidence for it.
 """
 
 from dataclasses import dataclass, replace
@@ -24,7 +24,8 @@ from ringrift_core.training.stages import Stage, choose_stage
 
 RUN_SHARE = 1 / 40  # a run waits for this many new samples per draw behind the net, so that runs grow with it
 BACKLOG_HIGH = 4  # in runs; searches deepen from this backlog on
-BACKLOG_MAX = 16  # in runs; a run skips the oldest samples of a longer backlog
+BACKLOG_MAX = 16  # in runs; a run is due early enough that it can read this many within RUN_COST_MAX
+RUN_LENGTH_MAX = 40  # in runs; a run skips its oldest samples beyond this, which has room for a GPU's whole turn
 SIMS_MAX = 2048
 # The most that a run computes, in multiplications of forward passes: five to ten minutes of one GPU.
 RUN_COST_MAX = 2e15
@@ -88,10 +89,12 @@ def plan_game(samples: GameSamples, settings: Settings) -> Plan:
     run_games = _choose_run_games(samples, settings, planned_samples)
     run_samples = run_games.value * samples.samples_per_game
     backlog_unit = max(planned_samples, run_samples)
-    new_samples = min(samples.new, BACKLOG_MAX * backlog_unit)
+    samples_max = max(BACKLOG_MAX * backlog_unit, min(RUN_LENGTH_MAX * backlog_unit, draws_max / passes))
+    new_samples = min(samples.new, samples_max)
+    backlog = max(samples.backlog, samples.new - new_samples)  # training also fails to read what a run skips
 
     batch, steps = _choose_batch_and_steps(samples, training, draws=passes * new_samples)
-    sims = _choose_sims(settings, stage, backlog_runs=samples.backlog / backlog_unit)
+    sims = _choose_sims(settings, stage, backlog_runs=backlog / backlog_unit)
     is_full = settings.selfplay.sims == "auto" and settings.selfplay.cheap_sims is None
     return Plan(
         search_version=_choose_search_version(settings, stage),

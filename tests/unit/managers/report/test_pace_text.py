@@ -20,7 +20,7 @@ def test_it_says_what_was_chosen_and_why():
     assert said(50_000) == (
         "A nano net is playing with 16 simulations per decision. Training draws 2 samples for each new one."
     )
-    assert said(1_000_000).startswith(
+    assert said(2_200_000).startswith(
         "A nano net is playing with 256 simulations per decision, because training could not keep up if "
         "games were played faster."
     )

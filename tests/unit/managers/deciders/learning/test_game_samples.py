@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.learning.game_samples import count_samples
+from managers.deciders.learning.game_samples import BACK_TO_BACK_S, count_samples
 from managers.deciders.learning.starting_net import build_bundled_promotion
 from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from managers.state.commands import AddNet
@@ -80,18 +80,35 @@ def test_untested_draws_count_from_the_latest_gauntlet_whatever_its_verdict(clus
     assert count_samples(cluster.state, GAME).untested_draws == 40_000 - cluster.learner().nets[A].samples_total
 
 
-def test_the_backlog_does_not_fall_when_a_run_begins_or_ends(cluster):
-    def backlog():
-        return count_samples(cluster.state, GAME).backlog
+def backlog(cluster):
+    return count_samples(cluster.state, GAME).backlog
 
+
+def test_a_turn_of_a_gpu_and_the_run_that_reads_it_are_not_a_backlog(cluster):
+    for turn, net in enumerate((A, B, C), 1):
+        cluster.advance(300)
+        cluster.count_games(150_000 * turn - 30_000, 6_000_000 * turn - 1_200_000)
+        assert backlog(cluster) == 0
+        job = cluster.enqueue_training(gate=None)
+        cluster.count_games(150_000 * turn, 6_000_000 * turn)  # the last minute is counted late
+        assert backlog(cluster) == 0
+        cluster.complete(job, training_outcome(net))
+        assert backlog(cluster) == 0
+
+
+def test_a_backlog_begins_when_selfplay_outruns_a_run_and_lasts_until_the_trainer_idles(cluster):
     cluster.count_games(100, 3000)
-    cluster.train_net(A)
+    job = cluster.enqueue_training(gate=None)
     cluster.count_games(1100, 33_000)
-    assert backlog() == 30_000
+    assert backlog(cluster) == 30_000
+    cluster.complete(job, training_outcome(A))
+    assert backlog(cluster) == 30_000
+
     job = cluster.enqueue_training(gate=None)
     cluster.count_games(1200, 36_000)
-    assert backlog() == 30_000
+    assert backlog(cluster) == 30_000
     cluster.complete(job, training_outcome(B))
-    assert backlog() == 30_000
+    assert backlog(cluster) == 30_000
+    cluster.advance(BACK_TO_BACK_S)
     cluster.count_games(3100, 93_000)
-    assert backlog() == 60_000
+    assert backlog(cluster) == 0

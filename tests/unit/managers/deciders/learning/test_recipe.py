@@ -8,10 +8,17 @@ from hypothesis import strategies as st
 
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.learning.game_samples import GameSamples, count_bundled_samples
-from managers.deciders.learning.recipe import BACKLOG_MAX, SIMS_MAX, STEPS_MAX, TEST_DRAWS_MIN, current_plan, plan_game
+from managers.deciders.learning.recipe import (
+    BACKLOG_MAX,
+    RUN_LENGTH_MAX,
+    SIMS_MAX,
+    STEPS_MAX,
+    TEST_DRAWS_MIN,
+    current_plan,
+    plan_game,
+)
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
-from managers.jobs.spec_builder import GPU_PACK_S
 from managers.state.records.learners import NetStatus
 from managers.state.records.members import NodeTrustOrigin
 from ringrift_core.config.loading import load_settings
@@ -114,14 +121,19 @@ def test_a_high_written_threshold_is_no_surplus():
     assert not plan(replace(BUNDLED, backlog=6_000_000), training={"trigger_threshold_games": 100_000}).has_surplus
 
 
-@pytest.mark.parametrize(("size", "draws"), [("nano", 5_000_000), ("small", 200_000_000)])
-def test_the_samples_that_a_fast_gpu_packs_at_once_are_not_a_backlog(size, draws):
-    assert not plan(replace(BUNDLED, size=size, draws=draws, backlog=round(40_000 * GPU_PACK_S))).has_surplus
+@pytest.mark.parametrize(
+    ("size", "draws", "new"), [("nano", 5_000_000, 300 * 20_000), ("small", 200_000_000, 60 * 20_000)]
+)
+def test_a_run_reads_all_that_a_fast_gpu_has_played_in_its_turn(size, draws, new):
+    run = plan(replace(BUNDLED, size=size, draws=draws), new=new)
+    assert run.steps.value * run.batch.value == pytest.approx(3 * new, rel=0.01)
+    assert not run.has_surplus
 
 
-def test_a_run_skips_the_oldest_samples_of_a_huge_backlog():
+def test_a_run_skips_the_oldest_of_far_too_many_samples_and_searches_deepen():
     run = plan(BUNDLED, new=10**9)
-    assert run.steps.value * run.batch.value == pytest.approx(3 * BACKLOG_MAX * 250_000, rel=0.01)
+    assert BACKLOG_MAX < run.steps.value * run.batch.value / (3 * 250_000) <= RUN_LENGTH_MAX
+    assert run.has_surplus
 
 
 def test_a_costly_net_has_shorter_runs():

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 import pytest
 
-from managers.deciders.learning.recipe import BACKLOG_HIGH
+from managers.deciders.learning.recipe import BACKLOG_HIGH, RUN_LENGTH_MAX
 from managers.deciders.scheduling.job_resources import NET_BYTES
 from managers.deciders.scheduling.node_selector import NodeSelector
 from managers.deciders.scheduling.queue_populator import BOOTSTRAPPED, QueuePopulator
@@ -296,7 +296,7 @@ def populate(state, *games, **selfplay_settings):
     ],
 )
 def test_another_search_ends_a_job_early_only_if_its_games_would_be_wasted(old_job, sims, setting, ends):
-    backlog = BACKLOG_HIGH * YOUNG.run_samples_min * sims // 32
+    backlog = (RUN_LENGTH_MAX + BACKLOG_HIGH * sims // 32) * YOUNG.run_samples_min
     state = make_state(make_member(old_job.node, gpus=1), make_learner(make_net(), rows=backlog), old_job)
     cancelled, _ = populate(state, sims=setting)
     assert cancelled == ({"j0": f"selfplay uses {sims} simulations now"} if ends else {})
