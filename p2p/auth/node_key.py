@@ -26,7 +26,7 @@ FILE_HEADER = "ringrift node key 1"
 KEY_BYTES = 32
 SIGNATURE_BYTES = 64
 FILE_BYTES_MAX = 1024
-ALWAYS_VALID = datetime(2000, 1, 1, tzinfo=UTC), datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)  # RFC 5280, 4.1.2.5
+ALWAYS_VALID = datetime(1970, 1, 1, tzinfo=UTC), datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)  # RFC 5280, 4.1.2.5
 
 
 class NodeKey:
@@ -47,12 +47,27 @@ class NodeKey:
         kdf = HKDF(SHA256(), KEY_BYTES, salt=None, info=purpose.encode())
         return Ed25519PrivateKey.from_private_bytes(kdf.derive(self._private.private_bytes_raw()))
 
-    def export_cert_and_private_key(self, common_name: str) -> bytes:
-        """Return a self-signed certificate and the private key, as PEM. Keep the result as secret as the key file."""
-        name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, common_name)])
-        builder = x509.CertificateBuilder(name, name, self._private.public_key(), 1, *ALWAYS_VALID)
-        private = self._private.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-        return builder.sign(self._private, None).public_bytes(Encoding.PEM) + private
+    def export_private_key(self) -> bytes:
+        """Return the private key as PEM. Keep the result as secret as the key file."""
+        return self._private.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+
+    def create_certificate(self, common_name: str) -> bytes:
+        """Return a PEM certificate for this key. The key is its issuer, so the public key suffices to verify it."""
+        subject = _to_x509_name(common_name)
+        builder = x509.CertificateBuilder(
+            _to_x509_name(self.text), subject, self._private.public_key(), 1, *ALWAYS_VALID
+        )
+        return builder.sign(self._private, None).public_bytes(Encoding.PEM)
+
+    def create_trust_anchor(self, public: bytes) -> bytes:
+        """Return a DER root certificate under which TLS accepts the certificates that another node key has issued.
+
+        TLS does not verify the signature of a root, so this key can sign in place of the other.
+        """
+        name = _to_x509_name(encode_base64url(public))
+        builder = x509.CertificateBuilder(name, name, Ed25519PublicKey.from_public_bytes(public), 1, *ALWAYS_VALID)
+        builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
+        return builder.sign(self._private, None).public_bytes(Encoding.DER)
 
     @property
     def text(self) -> str:
@@ -64,6 +79,10 @@ class NodeKey:
 
     def __reduce__(self) -> str:
         raise TypeError("a node key cannot be passed to another process")
+
+
+def _to_x509_name(common_name: str) -> x509.Name:
+    return x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, common_name)])
 
 
 def verify_signature(public: bytes, content: bytes, signature: bytes) -> bool:

@@ -28,6 +28,7 @@ TCP_INFO_FIELDS = {  # socket option, offset of a 32-bit field in its result, se
 }
 INFO_BYTES = 256
 NOT_MEASURED = 0xFFFF_FFFF
+VOTER_FIRST_BYTE = b"\0"  # voters share the port of a node with HTTP and HTTPS, which never begin with this
 
 logger = logging.getLogger(__name__)
 

@@ -1,13 +1,11 @@
-"""What strangers, or a broken process, may send to a raft process: taken as it is meant or refused, never else."""
-
-import random
-from contextlib import suppress
+"""What a broken process may send to a raft process: taken as it is meant or refused, never else."""
 
 import msgpack
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from p2p.consensus.process.pipe_messages import (
+    LENGTH,
     TO_CONTROL,
     TO_RAFT,
     InitialSnapshotChunk,
@@ -23,17 +21,8 @@ from p2p.consensus.process.pipe_messages import (
     VoterChangeRequest,
     encode_message,
 )
-from p2p.consensus.process.secure_channel import (
-    LENGTH,
-    ChannelError,
-    HandshakeHello,
-    SecureChannel,
-    decode_hello,
-    encode_hello,
-)
 from p2p.consensus.raft.effects import PayloadsCommitted, ProposalFailed, RaftRole, VoterStatus
 from tests.property import SCALE
-from tests.support.nodes.voter_channels import A, B, accepting_channel, connect_channels, dialing_channel
 
 INTS = st.integers(0, (1 << 63) - 1)
 NAMES = st.text(max_size=30)
@@ -82,60 +71,3 @@ def test_any_content_of_a_frame_is_a_record_or_refused(content):
             continue
         assert all(isinstance(it, table) for it in found)
         assert all(encode_message(it) for it in found)  # what was taken can be said
-
-
-@given(st.binary(max_size=400), st.integers(1, 50))
-@settings(max_examples=60 * SCALE, deadline=None)
-def test_strangers_get_neither_a_peer_nor_a_frame_out_of_a_channel(content, size):
-    for channel in (accepting_channel(), dialing_channel()):
-        try:
-            for start in range(0, len(content), size):
-                assert channel.receive(content[start : start + size]).frames == ()
-        except ChannelError:
-            pass
-        assert channel.peer is None
-
-
-@given(st.lists(VALUES, max_size=9).map(msgpack.packb))
-@settings(max_examples=60 * SCALE, deadline=None)
-def test_any_content_of_a_hello_is_one_or_refused(content):
-    try:
-        hello = decode_hello(content)
-    except ChannelError:
-        return
-    assert encode_hello(hello) == content
-
-
-@given(st.integers(1, 9), st.integers(0, 9), NAMES, NAMES, st.binary(min_size=32, max_size=32), st.binary(max_size=16))
-@settings(max_examples=60 * SCALE, deadline=None)
-def test_a_forged_hello_brings_nobody_in(oldest, newest, cluster, node, ephemeral, nonce):
-    for channel, side in ((accepting_channel(), "dialler"), (dialing_channel(), "acceptor")):
-        for named in (node, A, B):
-            content = encode_hello(HandshakeHello(side, oldest, newest, cluster, named, ephemeral, nonce))
-            refused(channel, LENGTH.pack(len(content)) + content + bytes(200))
-
-
-def refused(channel: SecureChannel, content: bytes) -> None:
-    """Bytes that make nobody a peer, whether they are an error or not."""
-    with suppress(ChannelError):
-        assert channel.receive(content).frames == ()
-    assert channel.peer is None
-
-
-@given(st.lists(st.binary(max_size=60), min_size=1, max_size=5), st.data())
-@settings(max_examples=60 * SCALE, deadline=None)
-def test_whatever_is_done_to_a_stream_of_frames_only_a_beginning_of_it_is_taken(frames, data):
-    one, other = connect_channels(seed=data.draw(st.integers(0, 3)) * 2)
-    sealed = [one.encrypt_frame(frame) for frame in frames]
-    chance = random.Random(data.draw(st.integers(0, 1 << 32)))
-    stream = bytearray(b"".join(chance.choices(sealed, k=len(sealed)) if data.draw(st.booleans()) else sealed))
-    for _ in range(data.draw(st.integers(0, 3))):
-        stream[chance.randrange(len(stream))] ^= 1 << chance.randrange(8)
-    found: list[bytes] = []
-    size = data.draw(st.integers(1, 100))
-    try:
-        for start in range(0, len(stream), size):
-            found += other.receive(bytes(stream[start : start + size])).frames
-    except ChannelError:
-        pass
-    assert found == frames[: len(found)]

@@ -11,7 +11,7 @@ timeouts. A client that reads slowly keeps its connection, unless its credential
         ...
 
 A connection's first byte tells what it is: a voter of the Raft group begins with 0, TLS with 22, HTTP with a letter. So
-one port serves all, with and without TLS. Voters encrypt their connections themselves.
+one port serves all, with and without TLS. The Raft process runs the TLS of voters.
 
 The time for a request's body is limited in json_io.py. A handler's run time is not limited, so that streams can last.
 """
@@ -38,7 +38,7 @@ from p2p.auth.refusal import Refusal
 from p2p.transport.request_source import get_ip_address, rate_limit_key
 from p2p.transport.server.connection_slots import ConnectionLimits, ConnectionSlot, ConnectionSlots
 from p2p.transport.server.refusal_log import RefusalLog
-from p2p.transport.tcp import LastSendTimeSocket, RelayedSocket, TcpOption, set_tcp_option
+from p2p.transport.tcp import VOTER_FIRST_BYTE, LastSendTimeSocket, RelayedSocket, TcpOption, set_tcp_option
 from p2p.transport.tls import https_required
 
 RECEIVED_BYTES_MAX = 4096  # bytes read from a connection at once; as one-byte HTTP chunks they take some 5 ms to parse
@@ -56,7 +56,6 @@ ACCEPT_PAUSE_S = 0.5  # the pause after an error, such as running out of file ha
 OPEN_FILES = 8192  # enough for the leader of a few thousand nodes
 REVOCATION_CHECK_S = 1.0  # how often to check whether the credentials of open connections were revoked
 TLS_FIRST_BYTE = b"\x16"  # the first byte of a TLS connection (RFC 8446, 5.1)
-VOTER_FIRST_BYTE = b"\0"  # a voter's first message begins with its length (p2p/consensus/process/secure_channel.py)
 NO_TARGET = "*"  # logged in place of the method and the path, which a refused connection lacks
 IDLE = "idle"  # names the timer between two requests
 HEADERS_TOO_LARGE = Refusal(

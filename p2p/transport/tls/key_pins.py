@@ -1,4 +1,4 @@
-"""TLS for nodes without a configured certificate: self-signed certificates for node keys, verified by pinning.
+"""TLS for nodes without a configured certificate: certificates that node keys issue for themselves, and pins.
 
 Every node with TLS presents such a certificate to clients that send SERVER_NAME. They compare its public key with the
 node's member record or, until they have the replicated state, with the pins from their join token. Names, addresses and
@@ -6,9 +6,10 @@ dates play no part, so a guest can prove only its own identity, and renewing `no
 """
 
 import asyncio
+import os
 import ssl
-import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
 
@@ -17,9 +18,8 @@ from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
-from p2p.auth.node_key import IDENTITY_FOLDER, KEY_BYTES, encode_base64url, load_or_create_key
-from ringrift_core.errors import RingriftError, StorageError
-from ringrift_core.storage import TEMP_PREFIX
+from p2p.auth.node_key import KEY_BYTES, NodeKey, encode_base64url, load_or_create_key
+from ringrift_core.errors import RingriftError
 
 SERVER_NAME = "node-key.ringrift.invalid"  # sent by SNI, never resolved
 
@@ -41,11 +41,15 @@ class KeyPin(aiohttp.Fingerprint):
     def __hash__(self) -> int:
         return hash(self._public_key)
 
-    def check(self, transport: asyncio.Transport) -> None:
-        """Abort a new TLS connection and raise PinMismatchError, unless its server has the pinned key."""
+    def matches(self, transport: asyncio.BaseTransport) -> bool:
+        """Return whether the other side of a TLS connection has the pinned key."""
         connection = transport.get_extra_info("ssl_object")
         certificate = None if connection is None else connection.getpeercert(binary_form=True)
-        if _read_public_key(certificate or b"") != self._public_key:
+        return _read_public_key(certificate or b"") == self._public_key
+
+    def check(self, transport: asyncio.Transport) -> None:
+        """Abort a new TLS connection and raise PinMismatchError, unless its server has the pinned key."""
+        if not self.matches(transport):
             transport.abort()
             raise PinMismatchError("its certificate does not match its node key")
 
@@ -72,20 +76,12 @@ def unverified_tls_context() -> ssl.SSLContext:
 def create_node_key_context(data_dir: Path, configured: ssl.SSLContext | None) -> ssl.SSLContext:
     """Return a server context that presents a certificate for the node key.
 
-    With a `configured` context, that certificate is presented only to clients that ask for SERVER_NAME. This reads and
-    writes the data folder, and raises StorageError if that fails.
+    With a `configured` context, that certificate is presented only to clients that ask for SERVER_NAME. Raises
+    StorageError if the key file cannot be used.
     """
-    pem = load_or_create_key(data_dir).export_cert_and_private_key(SERVER_NAME)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
-    folder = data_dir / IDENTITY_FOLDER
-    try:
-        with tempfile.NamedTemporaryFile(dir=folder, prefix=TEMP_PREFIX) as file:  # ssl loads only files
-            file.write(pem)
-            file.flush()
-            context.load_cert_chain(file.name)
-    except OSError as error:
-        raise StorageError(f"{folder}: cannot create a certificate ({error}); check the disk") from error
+    load_node_key(context, load_or_create_key(data_dir))
     if configured is None:
         return context
 
@@ -95,6 +91,24 @@ def create_node_key_context(data_dir: Path, configured: ssl.SSLContext | None) -
 
     configured.sni_callback = select
     return configured
+
+
+def load_node_key(context: ssl.SSLContext, key: NodeKey) -> None:
+    """Make a context present the certificate of a node key."""
+    with _as_file(key.create_certificate(SERVER_NAME)) as certificate, _as_file(key.export_private_key()) as private:
+        context.load_cert_chain(certificate, private)
+
+
+@contextmanager
+def _as_file(content: bytes) -> Iterator[str]:
+    """Yield the path of a pipe with a short content. ssl loads only files, and a voter must start on a full disk."""
+    read_end, write_end = os.pipe()
+    os.write(write_end, content)
+    os.close(write_end)
+    try:
+        yield f"/dev/fd/{read_end}"
+    finally:
+        os.close(read_end)
 
 
 def _read_public_key(certificate: bytes) -> str | None:

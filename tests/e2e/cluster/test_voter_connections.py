@@ -108,10 +108,8 @@ def test_where_both_dial_the_one_of_the_smaller_id_stays_on_both_sides():
             async with ends(A, B) as (a, b):
                 a.links.set_peers([b.nowhere()])
                 b.links.set_peers([a.nowhere()])
-                smaller, larger = await asyncio.gather(dial(a.links, b), dial(b.links, a))
-                await until(larger.closed.done)
-                await until(lambda: a.links.connected_peers and b.links.connected_peers and same_dialler(a, b))
-                assert a.links._live[B] is smaller
+                await asyncio.gather(dial(a.links, b), dial(b.links, a))
+                await until(lambda: all(end.links._live and dialler_at(end) == A for end in (a, b)))
 
     asyncio.run(run())
 
@@ -123,25 +121,29 @@ def test_the_smaller_ids_dial_takes_the_place_of_the_larger_ones():
             b.links.set_peers([a.peer()])
             await until(lambda: a.links.connected_peers and b.links.connected_peers)
             assert a.links._live[B].dialler_id == B
-            link = await dial(a.links, b)
+            await dial(a.links, b)
+            link = a.links._live[B]
             await until(lambda: b.links._live.get(A) is not None and b.links._live[A].dialler_id == A)
-            assert a.links._live[B] is link
+            assert link.dialler_id == A
             for end, other in ((a, B), (b, A)):
                 assert [what for _, what in end.told.heard] == ["+", "-", "+"]
                 assert {who for who, _ in end.told.heard} == {other}
-            again = await dial(b.links, a)
-            await until(again.closed.done)
+            await dial(b.links, a)
             assert a.links._live[B] is link
 
     asyncio.run(run())
 
 
-async def dial(links: VoterConnections, to: End) -> module.VoterConnection:
+async def dial(links: VoterConnections, to: End) -> None:
     """One more connection, whether there is one or not."""
-    loop = asyncio.get_running_loop()
-    _, link = await loop.create_connection(lambda: module.VoterConnection(links, to.node), "127.0.0.1", to.port)
-    await asyncio.wait([link.handshake_done, link.closed], return_when=asyncio.FIRST_COMPLETED)
-    return link
+    links._peers[to.node] = to.peer()
+    await links._dial_peer(to.node)
+    links._peers[to.node] = to.nowhere()
+
+
+def dialler_at(end: End) -> str:
+    (link,) = end.links._live.values()
+    return link.dialler_id
 
 
 def same_dialler(a: End, b: End) -> bool:
@@ -193,7 +195,9 @@ def test_a_wrong_key_is_refused_by_either_side_and_logged_without_end_of_lines(c
         async with ends(A, B, keys={B: "mallory"}) as (a, b):
             a.links.set_peers([b.peer()])
             b.links.set_peers([a.peer()])
-            await until(lambda: "voter-b: its key does not match" in caplog.text)
+            await until(
+                lambda: "member record of voter-b" in caplog.text and "not that of a known voter" in caplog.text
+            )
             await asyncio.sleep(0.5)
             assert a.told.heard == []
         assert len([it for it in caplog.records if it.name == module.__name__]) <= module.LINES_BURST + 1
@@ -234,7 +238,7 @@ def test_strangers_are_kept_waiting_neither_too_many_nor_too_long(monkeypatch):
             waiting = [await asyncio.open_connection("127.0.0.1", a.port) for _ in range(3)]
             late, writer = await asyncio.open_connection("127.0.0.1", a.port)
             assert await ended(late)
-            assert len(a.links._handshaking) == 3
+            assert len(a.links._accepting) == 3
             b.links.set_peers([a.nowhere()])
             a.links.set_peers([b.peer()])
             await until(lambda: a.links.connected_peers)  # dialling out goes on
@@ -255,9 +259,7 @@ def test_a_peer_that_reads_nothing_is_cut_off_before_memory_ends(monkeypatch):
             a.links.set_peers([b.peer()])
             b.links.set_peers([a.nowhere()])
             await until(lambda: a.links.connected_peers and b.links.connected_peers)
-            transport = b.links._live[A]._transport
-            assert transport is not None
-            transport.pause_reading()
+            b.links._live[A].writer.transport.pause_reading()
             for _ in range(100):
                 if not a.links.send(B, bytes(1 << 20)):
                     break
