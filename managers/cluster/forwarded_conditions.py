@@ -19,7 +19,7 @@ LEADER_TYPES = frozenset(
     }
 )
 # These conditions are about another node, but are forwarded because only the observing node can detect them.
-OBSERVED_TYPES = frozenset({ConditionType.PATH_MTU_TOO_SMALL, ConditionType.GAMES_UNVERIFIED})
+OBSERVED_TYPES = frozenset({ConditionType.GAMES_UNVERIFIED})
 
 
 def select_forwarded(active: Iterable[Condition], node: str) -> tuple[Condition, ...]:

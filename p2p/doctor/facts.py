@@ -5,7 +5,6 @@ from typing import Literal
 from pydantic import BaseModel, ConfigDict
 
 from managers.runtime.condition import Condition
-from p2p.transport.path_mtu import MtuBlackHole
 
 PortState = Literal["free", "ours", "taken", "forbidden", "elsewhere"]
 
@@ -168,7 +167,6 @@ class PeerFacts(FactModel):
     ahead_s: float | None = None  # how far its clock is ahead of ours, to a second
     trouble: str = ""
     cluster: str = ""  # id of the cluster that the peer has joined or chosen to join; "" if unknown
-    loss: MtuBlackHole | None = None  # set if the path to the peer drops large packets
     settings_conflict: str = ""  # how the settings of a new node on this machine differ from the peer's
     timed_out: bool = False  # whether the requests for its cluster and settings timed out
 

@@ -174,8 +174,6 @@ def check_model_files(facts: DataFolderFacts) -> Condition:
 def check_peer(facts: PeerFacts) -> Condition:
     """Whether another node can be reached, is healthy, and has the same time."""
     name = f"peer {facts.address}"
-    if facts.loss is not None:
-        return warn(name, facts.loss.describe("this machine", facts.address), facts.loss.advice)
     if not facts.connects:
         advice = "start that node, open its port, or correct the address"
         return fail(name, f"cannot be reached: {facts.trouble}", advice)

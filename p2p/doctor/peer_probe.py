@@ -16,7 +16,6 @@ from p2p.doctor.facts import PeerFacts
 from p2p.membership.join.bootstrap import NodeInfo
 from p2p.transport.client.errors import describe_connect_error, parse_error_body
 from p2p.transport.client.http_client import HttpClient
-from p2p.transport.path_mtu import PathMtuProbe
 from ringrift_core.config.settings_patch import (
     Values,
     describe_differences,
@@ -63,13 +62,6 @@ async def _probe_concurrently(
     async def probe_peer(http: HttpClient, address: str) -> PeerFacts:
         async with slots:
             facts = await probe_peer_health(http, address, now_s)
-            # Check for an MTU black hole: a path that passes small packets but drops large ones.
-            if facts.health or facts.trouble == SILENT:
-                probe = await PathMtuProbe.from_address(address, tls)
-                if probe is not None and await probe.drops_large_packets():
-                    black_hole = await probe.measure_mtu()
-                    if black_hole:
-                        return facts.model_copy(update={"loss": black_hole})
             if not facts.health:
                 return facts
 

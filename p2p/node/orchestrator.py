@@ -63,7 +63,6 @@ from p2p.node.clock_check import ClockCheck
 from p2p.node.cluster_link import ClusterLink, wall_clock
 from p2p.node.joining import ID_BYTES, JoinCluster, build_own_member_record, connect_to_cluster
 from p2p.node.member_lifecycle import MemberLifecycle
-from p2p.node.monitoring.path_mtu import PathMtuMonitor
 from p2p.node.monitoring.self_reporter import SelfReporter
 from p2p.node.replay_floor import ReplayFloor
 from p2p.node.settings_conflicts import SettingsConflictMonitor
@@ -94,7 +93,6 @@ async def run_node_without_http(
     duty: frozenset[str] = EVERYTHING,
     arrive: JoinCluster | None = None,
     tls: ssl.SSLContext | None = None,
-    paths: PathMtuMonitor | None = None,
 ) -> AsyncIterator["Node"]:
     """Run a node without its HTTP server until the block ends. With a new folder it is a single-node cluster.
 
@@ -103,7 +101,6 @@ async def run_node_without_http(
         duty: What the node does on its own (managers/pipeline.py). A node of a larger cluster must do everything.
         arrive: Called to join a cluster if the node has peers but no log.
         tls: The context for calls to other nodes, or None for plain HTTP.
-        paths: The path monitor, which has been running since before the node joined.
 
     Raises:
         RingriftError: The node or the block has failed.
@@ -112,7 +109,7 @@ async def run_node_without_http(
         async with (
             open_data_folder(settings, duty, tls) as (basics, consensus_mode, cluster_id),
             connect_to_cluster(basics, consensus_mode, cluster_id, arrive) as link,
-            run_node_components(link, duty, paths) as node,
+            run_node_components(link, duty) as node,
         ):
             yield node
     except BaseExceptionGroup as group:
@@ -155,12 +152,8 @@ async def open_data_folder(
 
 
 @asynccontextmanager
-async def run_node_components(
-    link: ClusterLink, duty: frozenset[str], paths: PathMtuMonitor | None
-) -> AsyncIterator["Node"]:
+async def run_node_components(link: ClusterLink, duty: frozenset[str]) -> AsyncIterator["Node"]:
     """Build and run a node on top of its ClusterLink until the block ends. A single-node cluster gets its id first."""
-    if paths is not None:
-        paths.attach_cluster(link)
     basics = link.basics
     settings = basics.settings
     folder = basics.folder
@@ -192,7 +185,7 @@ async def run_node_components(
             new_id = link.cluster_id or secrets.token_hex(ID_BYTES)
             await stored_membership.load_or_create_cluster_id(consensus, basics.store, founder, folder, new_id)
         await basics.store.save_state({NAME_FACT: name, stored_membership.SESSION_FACT: session})
-        node = Node(link, live_settings, NodeSession(own_record, clock, router), launcher, duty, paths)
+        node = Node(link, live_settings, NodeSession(own_record, clock, router), launcher, duty)
         node.local.machine.pause.load(await basics.store.load_state())
         await node.replay_floor.restore()
         async with node.pipeline:
@@ -209,10 +202,8 @@ class Node:
         run: NodeSession,
         launcher: Launcher,
         duty: frozenset[str],
-        paths: PathMtuMonitor | None = None,
     ) -> None:
         self.link = link
-        self._paths = paths
         basics = link.basics
         calls = link.calls
         settings = basics.settings
@@ -335,8 +326,6 @@ class Node:
     def _network_conditions(self) -> Iterator[Condition]:
         for part in (self.peer_watch, self.addresses, self.gossip, self._voter_health, self._clock_check):
             yield from part.health_conditions
-        if self._paths is not None:
-            yield from self._paths.conditions(self.local.name)
 
     async def _reconcile_voters_loop(self, beat: Beat) -> None:
         async def poll() -> None:

@@ -11,6 +11,7 @@ import asyncio
 import logging
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 
@@ -23,16 +24,14 @@ from managers.state.ports import JobProcess
 from managers.state.reducers.counters import count_promotions
 from p2p.api.port_security import load_listener_security
 from p2p.auth.node_key import NodeKey
-from p2p.membership.addresses.advertised import exclude_own_addresses, own_address_aliases
 from p2p.membership.join.bootstrap import BootstrapResult
-from p2p.membership.join.stored_membership import NodeFactStore, load_contacts
+from p2p.membership.join.stored_membership import NodeFactStore
 from p2p.node.cluster_link import wall_clock
 from p2p.node.data_folder import raise_when_folder_lost
 from p2p.node.display import NodeDisplay, NullDisplay
 from p2p.node.http_server import NodeHttpServer
 from p2p.node.joining import JoinContext, join_or_found_cluster
 from p2p.node.monitoring.coordination_log import add_log_secrets
-from p2p.node.monitoring.path_mtu import PathMtuMonitor
 from p2p.node.orchestrator import Node, run_node_without_http
 from p2p.node.shutdown_signals import ShutdownState, handle_stop_signals, preemption_signals
 from p2p.node.systemd import report_to_systemd
@@ -49,6 +48,7 @@ CHANGE_S = 30.0  # the limit for one wait for a change of the state
 INSTALL_CHECK_S = 1.0  # the time between two checks whether the last champion is installed
 INSTALL_CHECKS_MAX = 60
 RATING_CHECK_S = 1.0  # the time between two checks whether the last champion is rated
+THREADS_MAX = 64  # DNS lookups share threads with disk access, and each holds one for as long as DNS is silent
 NO_PORTS = {"port": 0, "metrics_port": 0, "health_port": 0}  # only the Unix socket is open
 FINAL_TESTS_SHARE = 0.1  # the newest nets are tested when this share of a timed run is left
 FINAL_TESTS_RETRY_S = 5.0
@@ -108,6 +108,7 @@ async def run_node(
     `provenance` says where each setting comes from; without it only defaults are recognised. Raise RingriftError if the
     node fails.
     """
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(THREADS_MAX))
     stop = ShutdownState()
     environment = copy_environment()
     async with report_to_systemd(environment, screen) as display:
@@ -127,13 +128,10 @@ async def _run_until_stopped(
     access = await asyncio.to_thread(load_listener_security, settings.node, copy_environment())
     access.reloader.listeners.append(lambda: add_log_secrets(access.credentials.secret_texts()))
     stop.reload = access.reloader.request_reload
-    peers = exclude_own_addresses(settings.node.peers, own_address_aliases(settings.node))
-    paths = PathMtuMonitor(peers, access.client_tls)
 
     async def arrive(
         node: NodeSettings, facts: NodeFactStore, key: NodeKey, record: Record, last_failure: str
     ) -> BootstrapResult:
-        paths.peers |= {contact.address for contact in await load_contacts(facts)}
         tls = access.client_tls
         must_listen = limits.must_listen
         context = JoinContext(node, access, facts, key, record, wall_clock, tls, must_listen, last_failure)
@@ -143,9 +141,9 @@ async def _run_until_stopped(
     started_at = time.monotonic()
     restart = True
     with suppress(StoppedBeforeJoinError):
-        async with access.reloader.poll_in_background(), paths.running():
+        async with access.reloader.poll_in_background():
             while restart:
-                async with run_node_without_http(settings, arrive=arrive, tls=access.client_tls, paths=paths) as node:
+                async with run_node_without_http(settings, arrive=arrive, tls=access.client_tls) as node:
                     display.show_message(_format_start_message(node.local))
                     for note in node.settings_sync.start_notes():
                         display.show_message(f"note: {note}")

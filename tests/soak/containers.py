@@ -204,11 +204,11 @@ def change_addresses(cluster):
 
 
 def survive_outages(cluster):
-    with step("the cluster works while DNS queries time out"):
+    with step("pods stay ready while DNS queries time out, and work afterwards"):
         cluster.network.is_dns_down = True
         cluster.hold(60, lambda: all(pod.is_ready for pod in cluster.nodes.values()))
-        cluster.wait_for_recovery()
         cluster.network.is_dns_down = False
+        cluster.wait_for_recovery()
     with step("pods that start without a quorum are live, but not ready"):
         cluster.kill(*VOTERS, "ringrift-worker-a")
         cluster.start(VOTERS[0], "ringrift-worker-b")

@@ -53,7 +53,6 @@ IN_NAMESPACES = (
     "tests.soak.ddp_faults FOLDER ranks",
     "tests.soak.ddp_nodes FOLDER host",
     "tests.soak.debian FOLDER --parts services",
-    "tests.soak.lossy_path FOLDER",
     "tests.soak.measurements.broadcast_speed FOLDER --receivers 2 --mib 2 --ways spread",
     "tests.soak.measurements.distribution_faults FOLDER",
     "tests.soak.mixes FOLDER --seeds 1",

@@ -30,7 +30,7 @@ PORTABLE = {
     "signal": """SIGCONT SIGHUP SIGINT SIGKILL SIGSTOP SIGTERM SIGUSR1 SIGUSR2 SIG_BLOCK SIG_DFL SIG_IGN SIG_SETMASK
         SIG_UNBLOCK Signals default_int_handler getsignal pthread_sigmask signal""",
     "socket": """AF_INET AF_INET6 AF_UNIX AI_PASSIVE IPPROTO_TCP MSG_PEEK SHUT_RDWR SHUT_WR SOCK_DGRAM SOCK_STREAM
-        SOL_SOCKET SO_KEEPALIVE SO_REUSEADDR TCP_MAXSEG create_connection create_server getaddrinfo gethostname
+        SOL_SOCKET SO_KEEPALIVE SO_REUSEADDR create_connection create_server getaddrinfo gethostname
         AF_UNSPEC AI_NUMERICHOST AI_NUMERICSERV EAI_AGAIN AddressFamily gaierror
         inet_ntop recv_fds send_fds socket socketpair SOCK_SEQPACKET""",
     "termios": "",

@@ -1,1 +1,1 @@
-"""A node's health records: log, incidents, notifications, loop lag and path MTU. Open first: incident_monitor.py."""
+"""A node's health records: log, incidents, notifications and loop lag. Open first: incident_monitor.py."""

@@ -31,8 +31,6 @@ from p2p.auth.token_credentials import SecretToken
 from p2p.transport.client.errors import describe_connect_error
 from p2p.transport.client.http_client import iter_body_chunks
 from p2p.transport.client.internet_proxy import find_proxy
-from p2p.transport.dns_resolver import RESOLVER
-from p2p.transport.path_mtu import create_mss_limited_socket
 
 RESPONSE_BYTES_MAX = 8 << 20
 RETRY_STATUSES = frozenset({429, 500, 502, 503, 504})  # statuses after which the same query may succeed
@@ -122,7 +120,6 @@ class ProviderClient:
 
     async def __aenter__(self) -> Self:
         self._session = aiohttp.ClientSession(
-            connector=aiohttp.TCPConnector(resolver=RESOLVER, socket_factory=create_mss_limited_socket),
             cookie_jar=aiohttp.DummyCookieJar(),
             auto_decompress=False,
             headers=HEADERS,

@@ -22,8 +22,6 @@ from yarl import URL
 
 from p2p.auth.lanes import Lane
 from p2p.auth.release_check import NODE_USER_AGENT
-from p2p.transport.dns_resolver import RESOLVER
-from p2p.transport.path_mtu import create_mss_limited_socket
 from p2p.transport.tls.contexts import RelayedCertVerifier
 from p2p.transport.tls.key_pins import SERVER_NAME, KeyPin, PinMismatchError, unverified_tls_context
 from ringrift_core.errors import InvariantError
@@ -166,8 +164,6 @@ class HttpClient:
                 limit=CONNECTIONS_MAX,
                 limit_per_host=self._per_node_max,
                 keepalive_timeout=KEEPALIVE_S,
-                resolver=RESOLVER,
-                socket_factory=create_mss_limited_socket,
             ),
             cookie_jar=aiohttp.DummyCookieJar(),
             trust_env=False,

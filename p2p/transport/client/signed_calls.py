@@ -186,7 +186,6 @@ class SignedClient:
         self._offsets: OrderedDict[str, float] = OrderedDict()  # seconds by which a node's clock is ahead
         self._dates: OrderedDict[str, tuple[str, float]] = OrderedDict()  # the latest Date header, and when it arrived
         self._error_codes: OrderedDict[str, frozenset[str]] = OrderedDict()  # codes of the latest failed call
-        self._failed: OrderedDict[str, None] = OrderedDict()  # an ordered set, which `pop_failed_nodes` empties
         self._unproven_at: OrderedDict[str, float] = OrderedDict()  # when a missing proof last counted as a failure
         # The address that responded last, and until when it is tried first.
         self._good_address: OrderedDict[str, tuple[str, float]] = OrderedDict()
@@ -212,12 +211,6 @@ class SignedClient:
             return parsedate_to_datetime(date).timestamp() + age_s
         except ValueError, OverflowError:
             return None
-
-    def pop_failed_nodes(self) -> frozenset[str]:
-        """Return the nodes to which a call has timed out or lost its connection since this was last called."""
-        failed_nodes = self._failed
-        self._failed = OrderedDict()
-        return frozenset(failed_nodes)
 
     async def request(
         self, node: str, method: str, path: str, body: bytes = b"", *, timeout_s: float, bytes_max: int
@@ -313,21 +306,17 @@ class SignedClient:
         except TimeoutError:
             if not call_timeout.expired():
                 raise
-            self._record_failure(node, f"no complete response within {call.timeout_s:g} s")
+            self._breaker.record_failure(node, f"no complete response within {call.timeout_s:g} s")
             raise CallTimeoutError(node, f"no complete response within {call.timeout_s:g} s") from None
         except (UnreachableError, CallTimeoutError) as error:
             if self._is_breaker_failure(error):
-                self._record_failure(node, str(error))
+                self._breaker.record_failure(node, str(error))
             _put_lru(self._error_codes, node, error.codes)
             raise
         except CallError:  # the node has responded, so it is reachable
             self._breaker.record_success(node)
             raise
         self._breaker.record_success(node)
-
-    def _record_failure(self, node: str, reason: str) -> None:
-        self._breaker.record_failure(node, reason)
-        _put_lru(self._failed, node, None)
 
     def _is_breaker_failure(self, error: CallError) -> bool:
         if not isinstance(error, UnverifiedAddressError):

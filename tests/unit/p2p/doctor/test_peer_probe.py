@@ -8,17 +8,14 @@ from types import SimpleNamespace
 import pytest
 
 from p2p.doctor import peer_probe
-from p2p.transport.path_mtu import MtuBlackHole
 
 CLUSTER = "c" * 32
-LOSS = MtuBlackHole("ip", 1260, 1300, outward=True, inward=True)
 
 
 class FakePeer(nullcontext):
-    """An HTTP client and the path to one peer."""
+    """An HTTP client that reaches one peer."""
 
     tls = None
-    is_lossy = False
 
     def __init__(self):
         super().__init__(self)
@@ -37,21 +34,11 @@ class FakePeer(nullcontext):
         content.feed_eof()
         return nullcontext(SimpleNamespace(status=200, headers={}, content=content))
 
-    async def from_address(self, _address, _tls):
-        return self
-
-    async def drops_large_packets(self):
-        return self.is_lossy
-
-    async def measure_mtu(self):
-        return LOSS
-
 
 @pytest.fixture
 def peer(monkeypatch):
     peer = FakePeer()
     monkeypatch.setattr(peer_probe, "HttpClient", lambda _tls: peer)
-    monkeypatch.setattr(peer_probe, "PathMtuProbe", peer)
     return peer
 
 
@@ -63,23 +50,17 @@ def probe():
 def test_the_cluster_of_a_peer_and_differing_settings_are_found(peer, info):
     peer.responses["/cluster/who"] |= info
     facts = probe()
-    assert (facts.cluster, facts.settings_conflict, facts.loss) == (CLUSTER, "seed is 2 (cluster: 1)", None)
+    assert (facts.cluster, facts.settings_conflict) == (CLUSTER, "seed is 2 (cluster: 1)")
 
 
 @pytest.mark.parametrize(
-    ("health", "trouble", "loss"),
-    [
-        ({"status": "ok"}, "", LOSS),
-        (TimeoutError(), peer_probe.SILENT, LOSS),
-        (OSError("reset"), "reset", None),
-        (BrokenPipeError(), "BrokenPipeError", None),
-    ],
+    ("error", "trouble"),
+    [(TimeoutError(), peer_probe.SILENT), (OSError("reset"), "reset"), (BrokenPipeError(), "BrokenPipeError")],
 )
-def test_the_path_is_measured_for_a_peer_that_responds_or_times_out(peer, health, trouble, loss):
-    peer.is_lossy = True
-    peer.responses["/health"] = health
+def test_the_cause_is_named_if_a_peer_does_not_respond(peer, error, trouble):
+    peer.responses["/health"] = error
     facts = probe()
-    assert (facts.trouble, facts.loss, facts.settings_conflict) == (trouble, loss, "")
+    assert (facts.trouble, facts.settings_conflict) == (trouble, "")
 
 
 def test_settings_that_time_out_are_not_taken_to_agree(peer):

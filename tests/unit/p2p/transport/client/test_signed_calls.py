@@ -106,16 +106,6 @@ def test_calls_that_wait_for_a_proof_do_not_open_the_circuit_at_once():
     run(mesh(), test, CircuitBreaker(failure_threshold=3))
 
 
-def test_nodes_that_did_not_answer_are_named_once():
-    async def test(calls: SignedClient) -> None:
-        await ask(calls)
-        with pytest.raises(UnreachableError):
-            await calls.request("c", "GET", "/jobs", timeout_s=DEADLINE_S, bytes_max=1000)
-        assert (calls.pop_failed_nodes(), calls.pop_failed_nodes()) == ({"c"}, set())
-
-    run(mesh(), test)
-
-
 def test_a_refusal_has_status_code_and_words():
     async def test(calls: SignedClient) -> None:
         with pytest.raises(CallRefusedError) as caught:
@@ -533,17 +523,14 @@ def test_a_failed_websocket_says_why(monkeypatch, addresses, dialler, reason):
         run_virtual(http.calls.open_websocket("b", "/", timeout_s=2.5, bytes_max=1))
 
 
-def test_only_the_latest_failed_nodes_are_remembered_and_a_callers_own_timeout_is_no_failure(monkeypatch):
-    monkeypatch.setattr(signed_calls, "NODES_MAX", 2)
-    calls = ScriptedHttp(monkeypatch).calls
+def test_a_callers_own_timeout_is_no_failure_of_the_node(monkeypatch):
+    http = ScriptedHttp(monkeypatch)
 
     async def test():
-        for name in "bcbd":
-            with pytest.raises(CallTimeoutError):
-                await calls.request(name, "GET", "/", timeout_s=0.5, bytes_max=1)
-        with pytest.raises(TimeoutError):
-            async with calls.open_response(NodeRequest("e", "GET", "/")):
-                raise TimeoutError
+        for _ in range(3):  # two failures would open the circuit
+            with pytest.raises(TimeoutError):
+                async with http.calls.open_response(NodeRequest("e", "GET", "/")):
+                    raise TimeoutError
 
     run_virtual(test())
-    assert calls.pop_failed_nodes() == {"b", "d"}
+    assert http.tried == ["one"] * 3
