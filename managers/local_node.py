@@ -112,7 +112,7 @@ class LocalNode:
         self.machine = LocalMachine(NodePause(run.clock))
         gpus = GpuAllocator.of(settings, self.machine.gpus, self.machine.memory_bytes)
         self.jobs = JobManager(identity, settings, folder, launcher, self.proposer, self._on_job_report, gpus)
-        self.membership = Membership(identity, settings, self.jobs, self.leadership, gossip)
+        self.membership = Membership(identity, settings, self.jobs, self.machine, self.leadership, gossip)
         self.installer = ModelInstaller(settings, folder)
         self._fallbacks = GpuSlowModeTracker(self.name, time.monotonic)
         self.conditions.add_source(self._fallbacks.active_warnings)
@@ -206,10 +206,7 @@ class LocalNode:
     @property
     def unfit_nodes(self) -> Mapping[str, str]:
         """Nodes that get no jobs now, and why."""
-        at = self.membership.stall_adjusted_now(time.monotonic())
-        unfit = self.membership.unfit_nodes(self.state, at)
-        own_reason = self.machine.unfit_message
-        return unfit | {self.name: own_reason} if own_reason else unfit
+        return self.membership.unfit_nodes(self.state, self.membership.stall_adjusted_now(time.monotonic()))
 
     @property
     def report(self) -> NodeReport:

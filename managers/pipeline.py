@@ -482,8 +482,8 @@ class Pipeline:
         machine = self.node.machine
         before = machine.resources
         machine.resources = await asyncio.to_thread(self._measure_resources)
-        if machine.unfit_message and (before is None or not before.unfit):
-            logger.error("not starting any jobs: %s", machine.unfit_message)
+        if (pressure := machine.resources.pressure) and (before is None or not before.pressure):
+            logger.error("not starting any jobs: %s", pressure.summary)
             node.events.publish_low_resources(machine.resources, str(node.folder.root))
 
     def _measure_resources(self) -> ResourceSnapshot:

@@ -20,6 +20,7 @@ from managers.cluster.heartbeat_table import NodeReport
 from managers.cluster.usage_records import GpuEfficiency, WasteCause
 from managers.jobs.game_counts import COUNTS_PER_S_MAX, PAUSE_S
 from managers.machine.gpu_problems import IDLE_SHARE
+from managers.runtime.condition import ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.members import Member
@@ -244,7 +245,7 @@ def _gpu_utilization(member: Member, report: NodeReport) -> float:
     devices = report.gpus.devices
     if not devices:
         has_broken_driver = report.machine is not None and any(
-            condition.kind == "gpu" for condition in report.machine.lacks
+            condition.type is ConditionType.GPU_DEGRADED for condition in report.machine.conditions
         )
         return 0.0 if member.gpus or has_broken_driver else 1.0
     return sum(map(_device_utilization, devices)) / len(devices)

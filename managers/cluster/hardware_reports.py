@@ -5,8 +5,7 @@ from typing import Annotated
 
 from pydantic import Field
 
-from managers.runtime.condition import Condition, ConditionType
-from managers.runtime.unschedulable_reasons import MEMORY_PRESSURE
+from managers.runtime.condition import Condition
 from managers.state.printable_line import Line
 from managers.state.records.base import Count, Name, StateRecord
 from ringrift_core.config.version import full_version
@@ -16,16 +15,6 @@ GPUS_MAX = 16  # a node reports at most this many GPUs
 GPU_JOBS_MAX = 64  # a node reports at most this many jobs per GPU
 CONDITIONS_MAX = 16
 UNREACHED_MAX = 64  # a node names at most this many nodes that it cannot call
-FOR_S_MAX = 1e9
-CONDITION_TYPES = {  # type and reason of a condition, by its kind in a heartbeat
-    "heat": (ConditionType.OVERHEATING, ""),
-    "quota": (ConditionType.CPU_THROTTLED, ""),
-    "disk": (ConditionType.DISK_FILLING, ""),
-    "memory": (ConditionType.NODE_UNSCHEDULABLE, MEMORY_PRESSURE),
-    "network": (ConditionType.NETWORK_DEGRADED, ""),
-    "gpu": (ConditionType.GPU_DEGRADED, ""),
-}
-CONDITION_KINDS = {identity: kind for kind, identity in CONDITION_TYPES.items()}
 PROTOCOL = 2  # version of the protocol between nodes
 
 
@@ -77,36 +66,12 @@ class NodeGpus(StateRecord):
     astray: Line = ""  # describes a job that is not running on the device that it was granted, and what to do
 
 
-class MachineCondition(StateRecord):
-    """A condition of a machine as a heartbeat encodes it."""
-
-    kind: Annotated[str, Field(max_length=40)]  # a key of CONDITION_TYPES
-    text: Line
-    value: float | None = None  # degrees Celsius, a share of the time, or free bytes
-    for_s: Annotated[float, Field(ge=0, le=FOR_S_MAX)] = 0.0  # how long it has lasted
-
-    @classmethod
-    def from_condition(cls, condition: Condition, now: float) -> "MachineCondition":
-        """Encode one of `LocalMachine.conditions` for a heartbeat."""
-        # A full disk has no kind of its own, and is sent as "disk" like the forecast of one.
-        kind = CONDITION_KINDS.get((condition.type, condition.reason), "disk")
-        for_s = min(max(0.0, now - (condition.since or now)), FOR_S_MAX)
-        return cls(kind=kind, text=condition.summary.removeprefix(f"{kind}: "), value=condition.value, for_s=for_s)
-
-    def to_condition(self, now: float) -> Condition:
-        """Decode the condition. Its remedy remains part of the message."""
-        condition_type, reason = CONDITION_TYPES.get(self.kind, (ConditionType.UNKNOWN, ""))
-        return Condition(
-            type=condition_type, reason=reason, message=self.text, value=self.value, since=max(0, now - self.for_s)
-        )
-
-
 class MachineReport(StateRecord):
     """A node's hardware, and the conditions that keep it from playing as much as it could."""
 
     processor: Line = ""  # the model name
     cores: Count = 0  # all cores of the machine, including those that the node may not use
     boot_id: Annotated[str, Field(max_length=64)] = ""  # the same for all nodes on one machine; "": not known
-    lacks: Annotated[tuple[MachineCondition, ...], Field(max_length=CONDITIONS_MAX)] = ()
+    conditions: Annotated[tuple[Condition, ...], Field(max_length=CONDITIONS_MAX)] = ()
     # nodes that it could not call several times in a row, and why
     unreached: Annotated[dict[Name, Line], Field(max_length=UNREACHED_MAX)] = Field(default_factory=dict)

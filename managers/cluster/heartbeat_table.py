@@ -23,7 +23,7 @@ from managers.cluster.hardware_reports import (
 from managers.deciders.scheduling.free_capacity import ReportedCapacity
 from managers.deciders.scheduling.gauntlet_parts import PendingChunks
 from managers.jobs.progress_summary import JobProgress
-from managers.runtime.condition import Condition, ConditionType, Reason
+from managers.runtime.condition import Condition
 from managers.runtime.unschedulable_reasons import (
     DUPLICATE_KEY,
     RULES_DIFFER,
@@ -44,7 +44,9 @@ FORWARDED_MAX = 5  # a heartbeat forwards at most this many conditions
 ACCUSED_MAX = 64
 CHAMPIONS_MAX = 64
 SECONDS_MAX = 1e6
-DUPLICATE_NODE = unschedulable_condition(DUPLICATE_KEY, ", because its data folder was copied", "stop one of them")
+DUPLICATE_NODE = unschedulable_condition(
+    DUPLICATE_KEY, "two processes run with its key, because its data folder was copied", "stop one of them"
+)
 Seconds = Annotated[float, Field(ge=-SECONDS_MAX, le=SECONDS_MAX)]
 
 
@@ -73,7 +75,7 @@ class NodeReport(StateRecord):
     # guests whose games failed this node's verification, and the fault (p2p/exchange/audits/verifying_fetcher.py)
     accused: Annotated[dict[Name, Line], Field(max_length=ACCUSED_MAX)] = Field(default_factory=dict)
     conditions: Annotated[tuple[Condition, ...], Field(max_length=FORWARDED_MAX)] = ()  # see forwarded_conditions.py
-    unfit_reason: Reason = ""  # the reason code for `resources.unfit`
+    unschedulable: Condition | None = None  # why it starts no jobs
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,12 +92,11 @@ class NodesSnapshot:
 
     # This node's report and, while it leads, those of the others.
     reports: Mapping[str, NodeReport] = field(default_factory=dict)
-    unfit: Mapping[str, str] = field(default_factory=dict)
+    unfit: Mapping[str, Condition] = field(default_factory=dict)  # why nodes get no jobs
     heard_ago_s: Mapping[str, float] = field(default_factory=dict)  # seconds since each was heard
     health: Mapping[str, str] = field(default_factory=dict)  # the health that each node reports
     outputs: Mapping[str, NodeThroughput] = field(default_factory=dict)  # by node, as counted here
     probed: Mapping[str, str] = field(default_factory=dict)  # how silent nodes respond to a direct probe
-    unfit_reasons: Mapping[str, str] = field(default_factory=dict)  # the reason codes for `unfit`, where known
 
     @cached_property
     def gpus(self) -> Mapping[str, NodeGpus]:
@@ -190,10 +191,6 @@ class HeartbeatTable:
         kept = set(members)
         self._latest = {node: heartbeat for node, heartbeat in self._latest.items() if node in kept}
 
-    def unfit(self, state: ClusterState) -> Mapping[str, str]:
-        """Return the members that should get no jobs because of their records or reports, with a message for each."""
-        return {node: condition.summary for node, condition in self.unschedulable_nodes(state).items()}
-
     def unschedulable_nodes(self, state: ClusterState) -> dict[str, Condition]:
         """Return the members that should get no jobs because of their records or reports, with a condition for each."""
         reasons = ((node, self._unschedulable_reason(member)) for node, member in state.members.items())
@@ -208,20 +205,20 @@ class HeartbeatTable:
         # Until the current session has sent a heartbeat, the member's record gives its versions.
         heartbeat = self._latest.get(member.node)
         if heartbeat is not None and heartbeat.report.session == member.session:
-            versions = heartbeat.report.versions
-            resources = heartbeat.report.resources
-            rules = versions.rules
-            reason = heartbeat.report.unfit_reason
-            message = "" if resources is None else resources.unfit
+            rules = heartbeat.report.versions.rules
+            reported = heartbeat.report.unschedulable
         else:
             rules = member.rules
-            reason = ""
-            message = ""
+            reported = None
 
         if rules and rules != OWN_VERSIONS.rules:
-            detail = f"({rules[:12]}, but this node's rules are {OWN_VERSIONS.rules[:12]})"
-            return unschedulable_condition(RULES_DIFFER, detail, "update it")
-        return Condition(type=ConditionType.NODE_UNSCHEDULABLE, reason=reason, message=message) if message else None
+            text = f"plays by other rules ({rules[:12]}, but this node's rules are {OWN_VERSIONS.rules[:12]})"
+            return unschedulable_condition(RULES_DIFFER, text, "update it")
+        if reported is None:
+            return None
+        # The leader passes this on to all nodes, so a member chooses neither its type nor more than one line of text.
+        condition = unschedulable_condition(reported.reason, reported.summary, value=reported.value)
+        return condition.model_copy(update={"since": reported.since})
 
 
 def reported_capacities(reports: Mapping[str, NodeReport]) -> dict[str, ReportedCapacity]:

@@ -7,9 +7,8 @@ from typing import Annotated
 from pydantic import Field
 
 from managers.jobs.progress_summary import JobProgress
-from managers.runtime.condition import Reason
+from managers.runtime.condition import Condition
 from managers.state.cluster_state import SMALL_CLUSTER_MAX
-from managers.state.printable_line import LINE_MAX, one_line
 from managers.state.records.base import Name, StateRecord
 
 NODES_MAX = 256
@@ -20,31 +19,24 @@ GUESTS_SILENT_MAX = 16_000
 GUESTS_UNFIT_MAX = 2_000
 SILENT_S_MAX = 1e9
 SilenceSeconds = Annotated[float, Field(ge=0, le=SILENT_S_MAX)]
-_Message = Annotated[str, Field(max_length=LINE_MAX)]
 
 
 class LeaderSummary(StateRecord):
     """The cluster as its leader sees it. Long lists of nodes or jobs are truncated."""
 
     silent_s: Annotated[dict[Name, SilenceSeconds], Field(max_length=NODES_MAX)] = Field(default_factory=dict)
-    unfit: Annotated[dict[Name, _Message], Field(max_length=NODES_MAX)] = Field(default_factory=dict)
+    unfit: Annotated[dict[Name, Condition], Field(max_length=NODES_MAX)] = Field(default_factory=dict)
     jobs: Annotated[dict[Name, JobProgress], Field(max_length=JOBS_MAX)] = Field(default_factory=dict)
-    # The reason codes for `unfit`.
-    unfit_reasons: Annotated[dict[Name, Reason], Field(max_length=NODES_MAX)] = Field(default_factory=dict)
 
 
 def build_summary(
-    silent_s: Mapping[str, float],
-    unfit: Mapping[str, str],
-    jobs: Mapping[str, JobProgress],
-    unfit_reasons: Mapping[str, str] | None = None,
+    silent_s: Mapping[str, float], unfit: Mapping[str, Condition], jobs: Mapping[str, JobProgress]
 ) -> LeaderSummary:
     """Build a summary from as many entries as its limits allow."""
     return LeaderSummary(
         silent_s={node: min(for_s, SILENT_S_MAX) for node, for_s in islice(silent_s.items(), NODES_MAX)},
-        unfit={node: one_line(reason) for node, reason in islice(unfit.items(), NODES_MAX)},
+        unfit=dict(islice(unfit.items(), NODES_MAX)),
         jobs=dict(islice(jobs.items(), JOBS_MAX)),
-        unfit_reasons=dict(islice((unfit_reasons or {}).items(), NODES_MAX)),
     )
 
 

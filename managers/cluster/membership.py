@@ -18,7 +18,10 @@ from managers.deciders.scheduling.gauntlet_parts import PendingChunks
 from managers.deciders.scheduling.job_reaper import expire_silent_leases
 from managers.jobs.job_manager import JobManager, NodeIdentity
 from managers.jobs.progress_summary import JobProgress, build_job_progress
+from managers.machine.local_machine import LocalMachine
+from managers.runtime.condition import Condition
 from managers.runtime.live_settings import LiveSettings
+from managers.runtime.unschedulable_reasons import unschedulable_condition
 from managers.state.cluster_state import ClusterState
 from managers.state.leadership_claim import Leadership
 from managers.state.records.members import Member
@@ -37,10 +40,17 @@ class Membership:
     """
 
     def __init__(
-        self, own: NodeIdentity, settings: LiveSettings, jobs: JobManager, leadership: Leadership, gossip: GossipView
+        self,
+        own: NodeIdentity,
+        settings: LiveSettings,
+        jobs: JobManager,
+        machine: LocalMachine,
+        leadership: Leadership,
+        gossip: GossipView,
     ) -> None:
         self._own = own
         self._jobs = jobs
+        self._machine = machine
         self._leadership = leadership
         self._settings = settings
         self.gossip = gossip
@@ -140,17 +150,30 @@ class Membership:
 
     # ---- who gets jobs ----
 
+    def unschedulable_nodes(self, state: ClusterState, at: float) -> dict[str, Condition]:
+        """Return why nodes get no jobs, other than for their silence."""
+        faults: Mapping[str, str] = {}
+        reported: Mapping[str, Condition] = self._summary.unfit
+        if self._leadership.is_leader:
+            adjusted_now = self._contacts.clock_excluding_outages(at)
+            faults = {**self.reliability.unfit_nodes(adjusted_now), **self._stalled.penalized_nodes(adjusted_now)}
+            reported = self.sightings.unschedulable_nodes(state)
+
+        conditions = {**_to_conditions(faults), **reported, **_to_conditions(self.problems)}
+        if own_condition := self._machine.unschedulable:
+            conditions[self._own.node] = own_condition
+        return conditions
+
     def unfit_nodes(self, state: ClusterState, at: float) -> dict[str, str]:
-        """Return the nodes that get no jobs now, and why."""
+        """Return all nodes that get no jobs now, each with the reason in words."""
+        reasons = {node: condition.summary for node, condition in self.unschedulable_nodes(state, at).items()}
+        reasons |= self.silent_reasons(state, at)
         if not self._leadership.is_leader:
-            return {**self._add_own_unfit(self._summary.unfit), **self.silent_reasons(state, at)}
-        reporting_nodes = {
-            node for node, report in self.reports.items() if is_current_session(state, node, report.session)
-        }
-        reasons = dict.fromkeys(state.members.keys() - reporting_nodes, NO_HEARTBEAT)
-        reasons |= {**self._unfit_as_leader(state, at), **self.silent_reasons(state, at)}
-        reasons.pop(self._own.node, None)  # it needs no heartbeat from itself
-        return reasons
+            return reasons
+        if not self._machine.unschedulable:
+            reasons.pop(self._own.node, None)  # only its machine keeps the leader from taking jobs
+        reporting = {node for node, report in self.reports.items() if is_current_session(state, node, report.session)}
+        return dict.fromkeys(state.members.keys() - reporting - {self._own.node}, NO_HEARTBEAT) | reasons
 
     @property
     def reports(self) -> dict[str, NodeReport]:
@@ -194,12 +217,10 @@ class Membership:
 
     def nodes_snapshot(self, state: ClusterState, at: float) -> NodesSnapshot:
         """Take a snapshot of all that is known about the other nodes."""
-        is_leader = self._leadership.is_leader
         others = [member for member in state.members.values() if member.node != self._own.node]
         return NodesSnapshot(
             reports=self.reports,
-            unfit=self._add_own_unfit(self._unfit_as_leader(state, at) if is_leader else self._summary.unfit),
-            unfit_reasons=self._unfit_reasons(state) if is_leader else self._summary.unfit_reasons,
+            unfit=self.unschedulable_nodes(state, at),
             heard_ago_s={
                 member.node: self._contacts.since_contact_s(member.node, member.session, at) for member in others
             },
@@ -213,7 +234,6 @@ class Membership:
     def leader_summary(self, state: ClusterState, at: float) -> LeaderSummary:
         """Return the summary that this node sends to the others as their leader. It is cached for FRESH_S."""
         if not self._own_summary_at <= at < self._own_summary_at + FRESH_S:
-            unfit = self._add_own_unfit(self._unfit_as_leader(state, at))
             progress = self.job_progress(state)
             # The summary is truncated, so put the jobs that the forecasts need first.
             active = state.jobs.active.values()
@@ -221,7 +241,7 @@ class Membership:
                 job.id: progress[job.id] for job in active if job.id in progress and job.kind in FORECAST_KINDS
             }
             jobs = forecast_jobs | dict(progress)
-            self._own_summary = build_summary(self.silent_nodes_s(state, at), unfit, jobs, self._unfit_reasons(state))
+            self._own_summary = build_summary(self.silent_nodes_s(state, at), self.unschedulable_nodes(state, at), jobs)
             self._own_summary_at = at
         return self._own_summary
 
@@ -230,22 +250,6 @@ class Membership:
         own_progress = self.own_job_progress()
         peer_progress = self.sightings.words(state) if self._leadership.is_leader else self._summary.jobs
         return own_progress | {job: progress for job, progress in peer_progress.items() if job not in own_progress}
-
-    def _unfit_as_leader(self, state: ClusterState, at: float) -> dict[str, str]:
-        adjusted_now = self._contacts.clock_excluding_outages(at)
-        unreliable = {**self.reliability.unfit_nodes(adjusted_now), **self._stalled.penalized_nodes(adjusted_now)}
-        return {**unreliable, **self.sightings.unfit(state)}
-
-    def _unfit_reasons(self, state: ClusterState) -> dict[str, str]:
-        conditions = self.sightings.unschedulable_nodes(state)
-        return {node: condition.reason for node, condition in conditions.items() if node not in self.problems}
-
-    def _add_own_unfit(self, others: Mapping[str, str]) -> dict[str, str]:
-        """Add to `others` the nodes that this node found faulty, and this node itself while it is paused."""
-        reasons = {**others, **self.problems}
-        if pause_reason := self._jobs.pause_reason:
-            reasons[self._own.node] = pause_reason
-        return reasons
 
     # ---- this node's jobs ----
 
@@ -266,3 +270,7 @@ def is_current_session(state: ClusterState, node: str, session: int) -> bool:
     """Whether a node is a member with this session."""
     member = state.members.get(node)
     return member is not None and member.session == session
+
+
+def _to_conditions(faults: Mapping[str, str]) -> dict[str, Condition]:
+    return {node: unschedulable_condition("", message) for node, message in faults.items()}

@@ -14,7 +14,6 @@ from managers.cluster.hardware_reports import (
     OWN_VERSIONS,
     UNREACHED_MAX,
     GpuReport,
-    MachineCondition,
     MachineReport,
     NodeGpus,
     NodeResources,
@@ -25,15 +24,12 @@ from managers.jobs.job_manager import JobManager
 from managers.jobs.progress_summary import JobProgress
 from managers.machine.local_machine import LocalMachine
 from managers.machine.resource_monitor import ResourceMonitor, ResourceSnapshot
-from managers.machine.slowdowns import wall_time
 from managers.runtime.circuit_breaker import CircuitBreaker, CircuitState
 from managers.state.commands import Join
 from managers.state.printable_line import one_line
 from managers.state.records.members import NodeTrustOrigin
 from ringrift_core.config.schema import Settings
 from ringrift_core.system.resources import usable_cores
-
-REASON_CHARS_MAX = 200  # characters of the reason why a node starts no jobs
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +74,8 @@ def build_node_report(
     `champions` has the installed champions by game. `breaker` is the circuit breaker of calls to other nodes.
     """
     resources = machine.resources
-    unfit = machine.unfit_message
+    unschedulable = machine.unschedulable
+    unfit = "" if unschedulable is None else unschedulable.summary
     gpus = build_gpu_reports(resources, {name: running.gpus for name, running in jobs.running.items()})
     return NodeReport(
         session=session,
@@ -93,7 +90,7 @@ def build_node_report(
         champions=dict(champions),
         gpus=NodeGpus(devices=gpus, astray=one_line(jobs.device_mismatch)),
         machine=_build_machine_report(machine, breaker),
-        unfit_reason=machine.unfit_reason,
+        unschedulable=unschedulable,
     )
 
 
@@ -127,7 +124,7 @@ def summarize_resources(measured: ResourceSnapshot, unfit: str, gpus: int | None
         disk_free_bytes=measured.disk_free_bytes,
         disk_bytes=measured.disk_bytes,
         gpus=measured.gpus.usable if gpus is None else gpus,
-        unfit=one_line(unfit)[:REASON_CHARS_MAX],
+        unfit=unfit,
     )
 
 
@@ -138,5 +135,5 @@ def _build_machine_report(machine: LocalMachine, breaker: CircuitBreaker) -> Mac
     snapshot = machine.resources
     if snapshot is None:
         return MachineReport(unreached=unreached)
-    conditions = tuple(MachineCondition.from_condition(condition, wall_time()) for condition in machine.conditions)
-    return MachineReport(**asdict(snapshot.hardware), lacks=conditions[:CONDITIONS_MAX], unreached=unreached)
+    conditions = machine.conditions[:CONDITIONS_MAX]
+    return MachineReport(**asdict(snapshot.hardware), conditions=conditions, unreached=unreached)

@@ -56,7 +56,7 @@ class LocalTrainingRunner:
         """Whether this node may run such a job now."""
         state = self.source.state
         member = state.members.get(self.jobs.host.node)
-        return not self._machine.unfit_message and state.halt is None and member is not None and not member.draining
+        return not self._machine.unschedulable and state.halt is None and member is not None and not member.draining
 
     @asynccontextmanager
     async def reserve_job_folder(self, job: Job) -> AsyncIterator[None]:

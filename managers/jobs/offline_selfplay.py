@@ -83,7 +83,7 @@ class NoQuorumSelfplay:
         offline_s = 0.0 if self._since_s is None else now - self._since_s
         self._jobs.selfplay_pause_reason = TOO_LONG if offline_s >= OFFLINE_MAX_S else ""
 
-        if not START_DELAY_S <= offline_s < OFFLINE_MAX_S or state.halt is not None or self._machine.unfit_message:
+        if not START_DELAY_S <= offline_s < OFFLINE_MAX_S or state.halt is not None or self._machine.unschedulable:
             await self._stop_processes()
         else:
             task = self._task_for_free_core(state)

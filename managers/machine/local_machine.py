@@ -20,16 +20,9 @@ class LocalMachine:
     history_conditions: tuple[Condition, ...] = ()  # derived from stored samples
 
     @property
-    def unfit_message(self) -> str:
-        """Why the machine cannot run jobs, or "" if no reason is known."""
-        return self.pause.reason or ("" if self.resources is None else self.resources.unfit)
-
-    @property
-    def unfit_reason(self) -> str:
-        """The reason code for `unfit_message` (see unschedulable_reasons.py)."""
-        if (paused := self.pause.condition) is not None:
-            return paused.reason
-        return "" if self.resources is None else self.resources.unfit_reason
+    def unschedulable(self) -> Condition | None:
+        """Why the machine cannot run jobs, if a reason is known."""
+        return self.pause.condition or (None if self.resources is None else self.resources.pressure)
 
     @property
     def conditions(self) -> tuple[Condition, ...]:

@@ -1,7 +1,7 @@
 """NodePause: a node runs no jobs for a while, because its owner needs the machine or it is being reclaimed.
 
 The node itself keeps the pause, so it needs no quorum and outlives a restart. With its heartbeats the node reports it
-as the reason why it is unfit for jobs; leaders of every version give it none then.
+as the reason why it is unfit for jobs.
 """
 
 import math
@@ -41,11 +41,11 @@ class NodePause:
     def condition(self) -> Condition | None:
         """Why the node runs no jobs now; None while it is not paused."""
         if self._is_preempted:
-            return unschedulable_condition(PREEMPTED)
+            return unschedulable_condition(PREEMPTED, "its machine is being taken away")
         if self._clock() >= self._until:
             return None
         end = "" if math.isinf(self._until) else f" until {datetime.fromtimestamp(self._until, UTC):%Y-%m-%d %H:%M} UTC"
-        return unschedulable_condition(PAUSED, end)
+        return unschedulable_condition(PAUSED, f"paused for its owner{end}")
 
     def load(self, facts: Mapping[str, Json]) -> None:
         """Continue the pause that an earlier run of the node has stored."""

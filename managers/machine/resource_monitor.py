@@ -11,7 +11,7 @@ from managers.machine.gpu_problems import NO_USE, GpuInventory, GpuJobAllocation
 from managers.machine.hardware import CpuAndBootInfo, read_cpu_and_boot_id
 from managers.machine.node_folder import NodeFolder
 from managers.machine.slowdowns import ConditionStartTimes, find_hardware_slowdowns, wall_time
-from managers.runtime.condition import Condition
+from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.unschedulable_reasons import DISK_PRESSURE, MEMORY_PRESSURE, unschedulable_condition
 from ringrift_core.config.schema import Settings
 from ringrift_core.system.cpu_throttling import ThrottlingMeter
@@ -35,16 +35,19 @@ class ResourceSnapshot:
     cpu_percent: float  # the load of the cores that this node may use
     disk_floor_bytes: int
     memory_floor_bytes: int
-    unfit: str = ""  # why no job may be started here; "" when jobs may be started
     gpus: GpuSnapshot = NO_GPUS
     hardware: CpuAndBootInfo = UNKNOWN
     conditions: tuple[Condition, ...] = ()  # what makes the machine play less than it could
-    unfit_reason: str = ""  # the reason code for `unfit`
+
+    @property
+    def pressure(self) -> Condition | None:
+        """The lack of disk space or memory that keeps jobs from starting here, if any."""
+        return next((found for found in self.conditions if found.type is ConditionType.NODE_UNSCHEDULABLE), None)
 
     @property
     def is_disk_low(self) -> bool:
         """Whether the node is unfit because its disk is too full."""
-        return self.unfit_reason == DISK_PRESSURE
+        return self.pressure is not None and self.pressure.reason == DISK_PRESSURE
 
 
 class ResourceMonitor:
@@ -78,10 +81,12 @@ class ResourceMonitor:
         pressure = None
         if disk.free < self._floor_bytes:
             free_text = f"{disk.free // 10**6:,.0f} MB" if disk.free < 10 * GB else f"{disk.free / GB:.1f} GB"
-            text = f"only {free_text} left, but jobs need {self._floor_bytes / GB:g} GB (node.disk_floor_gb)"
+            text = (
+                f"only {free_text} of disk space left, but jobs need {self._floor_bytes / GB:g} GB (node.disk_floor_gb)"
+            )
             pressure = unschedulable_condition(DISK_PRESSURE, text, "free some space", disk.free)
         elif memory.free_bytes < memory_floor:
-            text = f"{memory.free_bytes / GB:.1f} of {memory.total_bytes / GB:.1f} GB free"
+            text = f"only {memory.free_bytes / GB:.1f} of {memory.total_bytes / GB:.1f} GB of memory free"
             pressure = unschedulable_condition(MEMORY_PRESSURE, text, "stop other programs", memory.free_bytes)
 
         gpus = NO_GPUS if self._gpus is None else self._gpus.look()
@@ -99,8 +104,6 @@ class ResourceMonitor:
             cpu_percent=self._cpu.busy_percent(),
             disk_floor_bytes=self._floor_bytes,
             memory_floor_bytes=memory_floor,
-            unfit="" if pressure is None else pressure.summary,
-            unfit_reason="" if pressure is None else pressure.reason,
             gpus=gpus,
             hardware=self._hardware,
             conditions=self._start_times.stamp_start_times(conditions, wall_time()),

@@ -44,6 +44,7 @@ def build_node_rows(
         is_self = member.node == own
         report = None if is_self else seen.reports.get(member.node)
         reported_versions = None if report is None else report.versions
+        unfit = seen.unfit.get(member.node)
         throughput = seen.outputs.get(member.node, NodeThroughput())
         yield status_records.NodeRow(
             node_id=member.node,
@@ -60,8 +61,8 @@ def build_node_rows(
             voter=member.node in voters,
             spot=member.spot,
             addresses=member.addresses,
-            unfit=seen.unfit.get(member.node) or silent.get(member.node, ""),
-            unfit_reason=seen.unfit_reasons.get(member.node, "") if member.node in seen.unfit else "",
+            unfit=silent.get(member.node, "") if unfit is None else unfit.summary,
+            unfit_reason="" if unfit is None else unfit.reason,
             resources=None if report is None else report.resources,
             health=seen.health.get(member.node),
             heard_ago_s=seen.heard_ago_s.get(member.node),

@@ -170,8 +170,7 @@ def build_status_and_conditions(inputs: StatusInputs) -> tuple[status_records.No
     if any(condition.type is ConditionType.NO_COMPUTE for condition in own_conditions):
         games = tuple(game.model_copy(update={"milestones": ()}) for game in games)
 
-    # `findings`, `waits` and `notes` are older views of the conditions. They are rendered last, so that nothing above
-    # can depend on them.
+    # `findings`, `waits` and `notes` are views of the conditions for users. Nothing in a node reads them.
     notes = (one_line(condition.summary) for condition in own_conditions if condition.type in NOTE_TYPES)
     update = {
         "games": games,
@@ -245,8 +244,6 @@ def _status_without_conditions(inputs: StatusInputs) -> status_records.NodeStatu
         sync_strategy=inputs.settings.exchange.strategy,
         daemons={service.name: build_daemon_row(service) for service in inputs.services[: status_records.DAEMONS_MAX]},
         loops=dict(_build_loop_rows(inputs)),
-        waits=(),
-        findings=(),
         missing=inputs.missing,
         recent=inputs.recent[-status_records.OUTCOMES_MAX :],
         recent_events=tuple(entry.row for entry in inputs.events[-status_records.EVENTS_MAX :]),
@@ -549,27 +546,19 @@ def _build_self_status(inputs: StatusInputs) -> status_records.OwnMachineStatus:
     member = inputs.state.members.get(inputs.settings.node.node_id)
     resources = inputs.resources
     cores = 0 if member is None else member.cores
-    addresses = inputs.addresses
     if resources is None:
-        return status_records.OwnMachineStatus(
-            cores=cores,
-            addresses=addresses,
-            disk_free_bytes=None,
-            disk_bytes=None,
-            memory_free_bytes=None,
-            memory_bytes=None,
-            cpu_percent=None,
-        )
+        return status_records.OwnMachineStatus(cores=cores, addresses=inputs.addresses)
+    pressure = resources.pressure
     return status_records.OwnMachineStatus(
         cores=cores,
-        addresses=addresses,
+        addresses=inputs.addresses,
         disk_free_bytes=resources.disk_free_bytes,
         disk_bytes=resources.disk_bytes,
         memory_free_bytes=resources.memory_free_bytes,
         memory_bytes=resources.memory_bytes,
         cpu_percent=resources.cpu_percent if math.isfinite(resources.cpu_percent) else 0.0,
-        unfit=resources.unfit,
-        unfit_reason=resources.unfit_reason,
+        unfit="" if pressure is None else pressure.summary,
+        unfit_reason="" if pressure is None else pressure.reason,
         gpus=build_gpu_reports(resources, {name: activity.gpus for name, activity in inputs.work.items()}),
         gpus_total=len(resources.gpus.devices),
         gpu_trouble=resources.gpus.trouble,

@@ -314,10 +314,11 @@ class StatusCache:
         self._on_outcome(outcome)
 
 
-def describe_unhealthy_nodes(silent: Mapping[str, str], unfit: Mapping[str, str]) -> tuple[str, ...]:
+def describe_unhealthy_nodes(silent: Mapping[str, str], unfit: Mapping[str, Condition]) -> tuple[str, ...]:
     """Describe the nodes that are silent or get no jobs, each with the reason and what to do."""
     remedy = "restart it, or remove it from the cluster (ringrift nodes remove)"
-    reasons = {**{node: f"{silence}: {remedy}" for node, silence in silent.items()}, **unfit}
+    reasons = {node: f"{silence}: {remedy}" for node, silence in silent.items()}
+    reasons |= {node: condition.summary for node, condition in unfit.items()}
     return tuple(f"{node}: {reason}" for node, reason in sorted(reasons.items())[:UNHEALTHY_NODES_MAX])
 
 

@@ -1,4 +1,4 @@
-"""Renders conditions in their older forms: `findings`, `waits` and `notes` in `/status`, and `causes` in `/nodes`."""
+"""Renders conditions for users: `findings`, `waits` and `notes` in `/status`, and `causes` in `/nodes`."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Literal
@@ -127,6 +127,6 @@ def _remedy_button(condition: Condition, node: str) -> RemedyButton | None:
         is_halted = condition.reason == ConditionType.HALTED
         return RESUME if is_halted else RemedyButton(label="See waiting jobs", view="jobs")
     actions = {unschedulable.SILENT: "remove", unschedulable.PAUSED: "resume"}
-    if action := actions.get(condition.reason):
+    if condition.type is ConditionType.NODE_UNSCHEDULABLE and (action := actions.get(condition.reason)):
         return RemedyButton(label=action.title(), method="POST", path=f"/admin/nodes/{node}/{action}", body={})
     return None

@@ -288,11 +288,11 @@ class OwnMachineStatus(StateRecord):
 
     cores: int  # cores that jobs may use
     addresses: tuple[Line, ...]  # where it listens
-    disk_free_bytes: int | None  # this and the following are None before the first measurement
-    disk_bytes: int | None
-    memory_free_bytes: int | None
-    memory_bytes: int | None
-    cpu_percent: float | None
+    disk_free_bytes: int | None = None  # this and the following are None before the first measurement
+    disk_bytes: int | None = None
+    memory_free_bytes: int | None = None
+    memory_bytes: int | None = None
+    cpu_percent: float | None = None
     unfit: Line = ""  # why no job is started here
     unfit_reason: str = ""  # the reason code for `unfit`, if known
     gpus: tuple[GpuReport, ...] = ()  # the GPUs that this node may use
@@ -352,8 +352,8 @@ class NodeStatus(StateRecord):
     daemons: dict[str, DaemonRow]
     loops: dict[str, PeriodicLoopRow]
     conditions: tuple[Condition, ...] = ()  # all that is wrong; on the leader also what the members report
-    waits: tuple[WaitReasonRow, ...]
-    findings: tuple[FindingRow, ...]
+    waits: tuple[WaitReasonRow, ...] = ()
+    findings: tuple[FindingRow, ...] = ()
     missing: tuple[MissingShards, ...] = ()
     recent: tuple[ActivityLine, ...]  # what happened recently, for people; the latest last
     recent_events: tuple[EventRow, ...]  # the latest events, for programs

@@ -76,10 +76,15 @@ def add_period(text: str) -> str:
     return text if not text or text.endswith((".", "!", "?", "…")) else f"{text}."
 
 
-def as_sentence(text: str) -> str:
-    """Turn a text into a sentence. The first word is capitalized unless it is a name such as `hex8_2p`."""
+def as_sentence(text: str, name: str = "") -> str:
+    """Turn a text into a sentence. The first word is capitalized unless it is `name`, or a name such as `hex8_2p`."""
     first_word = text.partition(" ")[0].strip(":,;")
-    return add_period(upper_first(text) if first_word.isalpha() else text)
+    return add_period(upper_first(text) if first_word.isalpha() and first_word != name else text)
+
+
+def name_node(node: str, text: str) -> str:
+    """Turn a text about a node into a sentence that begins with its name, once."""
+    return add_period(text if text.startswith((f"{node} ", f"{node}:")) else f"{node}: {text}")
 
 
 def format_short_duration(seconds: float) -> str:

@@ -1,7 +1,4 @@
-"""The reasons of the condition NodeUnschedulable.
-
-Where only the message is at hand, the reason is recognized by its prefix, so the prefixes are fixed.
-"""
+"""The reasons of the condition NodeUnschedulable."""
 
 from managers.runtime.condition import Condition, ConditionType
 
@@ -15,22 +12,7 @@ SILENT = "Silent"
 INSUFFICIENT_MEMORY = "InsufficientMemory"
 INTENDED = frozenset({PAUSED, PREEMPTED})  # the owner of the machine wants these, so they are not faults
 
-PREFIXES = {
-    PAUSED: "paused for its owner",
-    PREEMPTED: "its machine is being taken away",
-    DUPLICATE_KEY: "two processes run with its key",
-    RULES_DIFFER: "plays by other rules ",
-    DISK_PRESSURE: "disk: ",
-    MEMORY_PRESSURE: "memory: ",
-}
 
-
-def unschedulable_condition(reason: str, suffix: str = "", remedy: str = "", value: float | None = None) -> Condition:
-    """Build the condition of a node that gets no jobs. Its message is the reason's fixed prefix and then `suffix`."""
-    message = PREFIXES.get(reason, "") + suffix
+def unschedulable_condition(reason: str, message: str, remedy: str = "", value: float | None = None) -> Condition:
+    """Build the condition of a node that gets no jobs."""
     return Condition(type=ConditionType.NODE_UNSCHEDULABLE, reason=reason, message=message, remedy=remedy, value=value)
-
-
-def infer_reason_code(reason: str, message: str) -> str:
-    """Return a node's reason code. If none is given, it is inferred from the message, or else empty."""
-    return reason or next((name for name, prefix in PREFIXES.items() if message.startswith(prefix)), "")

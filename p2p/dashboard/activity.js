@@ -37,7 +37,7 @@ function listRollbacks(status) {
 function listIncidents(events) {
   const rows = [];
   for (const { type, payload, timestamp, text } of events) {
-    const kind = `${type} ${text.replaceAll(payload.node_id ?? '', '')}`; // merged rows differ only in their machine
+    const kind = [type, payload.condition, payload.reason, payload.config_key, payload.subject].join(' ');
     const last = rows.at(-1);
     if (payload.condition && last?.kind === kind && timestamp - last.at < GROUP_S) last.similar += 1;
     else rows.push({ kind, at: timestamp, text, similar: 0, isPartial: false });

@@ -235,7 +235,7 @@ class NodeHttpServer:
             **ExperimentsApi(facade, settings_api).handlers,
             **notify_test_handlers(self.incidents.notifier),
             **access_token_handlers(facade),
-            **advice_handlers(facade, self._forwarder.wrap_handler, machines.get_rows),
+            **advice_handlers(facade, self._forwarder.wrap_handler, machines.get_analysis),
             **HumanPlayApi(facade, self.play, games).handlers,
             **NodeChampionProvider(facade).handlers(self.moves),
             **games.handlers,

@@ -3,7 +3,6 @@
 Similar conditions share one row. Rows are ordered by the share of the cluster's work that they cost.
 """
 
-import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Literal, NamedTuple
@@ -17,10 +16,17 @@ from managers.report.diagnostics.problems import (
     find_rental_idleness,
     join_reasons,
 )
-from managers.report.diagnostics.slow_machines import main_slowdown_cause
 from managers.report.status_lists import FINDING_KINDS
 from managers.report.status_records import NodeRow, NodeStatus
-from managers.report.text_format import add_period, as_sentence, count_with_noun, join_names, spell_number, upper_first
+from managers.report.text_format import (
+    add_period,
+    as_sentence,
+    count_with_noun,
+    join_names,
+    name_node,
+    spell_number,
+    upper_first,
+)
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.records.tasks import NET_FREE_EVALUATORS
 
@@ -32,6 +38,16 @@ MACHINES = RemedyButton(label="View machines", view="machines")
 MODELS = RemedyButton(label="View models", view="models")
 JOBS = RemedyButton(label="View jobs", view="jobs")
 FETCH = RemedyButton(label="Fetch it now", method="POST", path="/admin/sync", body={"what": "models"})
+
+
+class MachineAnalysis(NamedTuple):
+    """The rows of `/nodes`, and a NodeSlow for each machine that is slow (slowdowns.py)."""
+
+    rows: tuple[NodeRow, ...] = ()
+    slow: tuple[Condition, ...] = ()
+
+
+NO_MACHINES = MachineAnalysis()
 
 
 class AdviceStyle(NamedTuple):
@@ -87,11 +103,8 @@ HEADLINE_TYPES = frozenset({ConditionType.NO_IMPROVEMENT, ConditionType.CHAMPION
 FIXED_COSTS = {ConditionType.HALTED: "all work", ConditionType.QUORUM_LOST: "all training and promotions"}
 
 
-def build_advice(status: NodeStatus, machines: Sequence[NodeRow] = ()) -> Advice:
-    """Build the headline and the advice from the conditions of a status.
-
-    Slow machines are named only if `machines`, the rows of `/nodes`, are given.
-    """
+def build_advice(status: NodeStatus, machines: MachineAnalysis = NO_MACHINES) -> Advice:
+    """Build the headline and the advice from the conditions of a status, and from those of slow `machines`."""
     entries = list_problems(status, machines)
     rows = tuple(entry.row for entry in entries)
     hints = (FROM_SCRATCH_HINT,) if is_starting_from_scratch(status) else ()
@@ -111,33 +124,20 @@ def count_advice_kinds(status: NodeStatus) -> Counter[str]:
     return Counter(entry.kind for entry in list_problems(status))
 
 
-def list_problems(status: NodeStatus, machines: Sequence[NodeRow] = ()) -> list[AdviceEntry]:
+def list_problems(status: NodeStatus, machines: MachineAnalysis = NO_MACHINES) -> list[AdviceEntry]:
     """Group similar conditions into one entry each, the most costly first."""
     groups = defaultdict[tuple[str, str], list[Condition]](list)
-    for condition in _filter_shown_conditions([*status.conditions, *slow_node_conditions(machines)]):
+    for condition in _filter_shown_conditions([*status.conditions, *machines.slow]):
         style = _choose_style(condition)
         scope = style.scope.format(node=condition.node, game=condition.game, subject=condition.subject)
         groups[style.kind, scope.rstrip()].append(condition)
 
     entries = []
     for (kind, scope), group in groups.items():
-        lost_share, cost_text = _estimate_lost_work(status, machines, group)
+        lost_share, cost_text = _estimate_lost_work(status, machines.rows, group)
         row_id = f"{kind} {scope}".rstrip()
         entries.append(AdviceEntry(kind, scope, lost_share, _build_advice_row(status, row_id, group, cost_text), group))
     return sorted(entries, key=lambda entry: -entry.lost_share)
-
-
-def slow_node_conditions(rows: Sequence[NodeRow]) -> Iterator[Condition]:
-    """Yield a condition for each machine that takes jobs but is slow. Its value is the lost games per hour."""
-    for row in rows:
-        if (cause := main_slowdown_cause(row)) is not None:
-            yield Condition(
-                type=ConditionType.NODE_SLOW,
-                message=f"{row.node_id} is slower than it should be.",
-                detail=cause.text,
-                node=row.node_id,
-                value=max(0.0, (row.expected_per_h or 0.0) - (row.games_per_h or 0.0)),
-            )
 
 
 def _filter_shown_conditions(conditions: Sequence[Condition]) -> Iterator[Condition]:
@@ -191,12 +191,12 @@ def _describe_condition(condition: Condition) -> tuple[str, str]:
     if condition.type is ConditionType.CHAMPION_NOT_INSTALLED and not condition.forwarded:
         text = f"The installed champion of {condition.game} on {node} is {condition.reason.lower()}."
         return text, as_sentence(message)
-    if (node and re.match(f"{re.escape(node)}[ :]", message)) or condition.type is ConditionType.HALTED:
-        text = add_period(message)  # names keep their letter case
-    elif condition.forwarded or (node and condition.type not in STYLES):
-        text = add_period(f"{node}: {message}")
+    if node and (condition.forwarded or condition.type not in STYLES):
+        text = name_node(node, message)
+    elif condition.type is ConditionType.HALTED:
+        text = add_period(message)  # it begins with a user's name
     else:
-        text = as_sentence(message)
+        text = as_sentence(message, name=node)
     return text, as_sentence(condition.detail)
 
 

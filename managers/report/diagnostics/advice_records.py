@@ -52,9 +52,3 @@ class Advice(StateRecord):
     more: int  # number of rows that were left out
     # suggestions while nothing is wrong; left out if empty
     hints: tuple[Line, ...] = Field(default=(), exclude_if=lambda hints: not hints)
-
-    @property
-    def headline_row(self) -> AdviceRow | None:
-        """The row that the headline repeats, if there is one."""
-        row_id = self.headline.id.removeprefix("stopped ")
-        return next((row for row in self.advice if row.id == row_id), None)

@@ -23,8 +23,9 @@ def find_gpu_conditions(
 ) -> Iterator[Condition]:
     """Yield the conditions of the GPUs that this node knows about. `gpus` and `machines` are keyed by node."""
     for node, machine in (machines or {}).items():
-        for index, row in enumerate(row for row in machine.lacks if row.kind == "gpu"):
-            yield _degraded_condition(node, f"device {index}", f"{node}: {row.text}")
+        for condition in machine.conditions:
+            if condition.type is ConditionType.GPU_DEGRADED:
+                yield _degraded_condition(node, f"device {condition.subject}", f"{node}: {condition.summary}")
 
     # Find the jobs that have been queued or running long enough to have been given a GPU.
     jobs = [job for job in state.jobs.active.values() if uses_gpu(job.task)]

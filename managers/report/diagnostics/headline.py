@@ -20,6 +20,8 @@ from managers.report.text_format import as_sentence, count_with_noun, format_dur
 from managers.runtime.condition import Condition, ConditionType
 from ringrift_core.units import DAY_S, MINUTE_S
 
+PLATEAU_ID = "standstill"
+
 
 class AdviceEntry(NamedTuple):
     """A row of advice, with the values that its id and its rank come from."""
@@ -110,7 +112,7 @@ def _rental_headline(status: NodeStatus, _problems: Sequence[AdviceEntry]) -> He
 def _plateau_headline(status: NodeStatus, problems: Sequence[AdviceEntry]) -> Headline | None:
     if (plateau := _latest_condition(status, ConditionType.NO_IMPROVEMENT)) is None:
         return None
-    return Headline(id="standstill", level="bad", text=plateau.message, second=_explain_plateau(status, problems))
+    return Headline(id=PLATEAU_ID, level="bad", text=plateau.message, second=_explain_plateau(status, problems))
 
 
 def _improved_headline(status: NodeStatus, _problems: Sequence[AdviceEntry]) -> Headline | None:

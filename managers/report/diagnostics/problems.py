@@ -13,7 +13,7 @@ from managers.report.status_records import ChampionStatus, GameStatus, NodeStatu
 from managers.report.text_format import add_period, as_sentence, format_ago, format_since, join_names
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.health import HEALTHY_STATES
-from managers.runtime.unschedulable_reasons import INSUFFICIENT_MEMORY, INTENDED, SILENT, infer_reason_code
+from managers.runtime.unschedulable_reasons import INSUFFICIENT_MEMORY, INTENDED, SILENT
 from managers.state.records.members import CLOCK_SESSION_MIN
 
 RECENT_S = 6 * 3600.0  # a game that goes this long without a measured gain in strength has reached a plateau
@@ -171,8 +171,7 @@ def _check_node_failing(status: NodeStatus) -> Iterator[Condition]:
 def _check_unschedulable(status: NodeStatus) -> Iterator[Condition]:
     rows = [(peer.node_id, peer.unfit_reason, peer.unfit, peer.alive) for peer in status.peers if not peer.draining]
     rows.append((status.node_id, status.self.unfit_reason, status.self.unfit, True))
-    for node, sent_reason, text, is_alive in rows:
-        reason = infer_reason_code(sent_reason, text)
+    for node, reason, text, is_alive in rows:
         if (text or not is_alive) and reason not in INTENDED:
             yield Condition(
                 type=ConditionType.NODE_UNSCHEDULABLE,

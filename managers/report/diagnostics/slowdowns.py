@@ -12,8 +12,8 @@ from statistics import median_high
 
 from managers.cluster.hardware_reports import GpuReport, MachineReport
 from managers.cluster.heartbeat_table import NodesSnapshot
-from managers.report.diagnostics.slow_machines import SLOWING
-from managers.report.status_lists import CAUSE_KINDS, render_slowdown_causes
+from managers.report.diagnostics.advice import MachineAnalysis
+from managers.report.status_lists import render_slowdown_causes
 from managers.report.status_records import NodeRow
 from managers.report.text_format import count_with_noun, format_duration, join_names
 from managers.runtime import unschedulable_reasons as unschedulable
@@ -26,8 +26,18 @@ CLOCK_S = 60.0  # nodes refuse calls from nodes whose clocks differ by more than
 SLOW_S = 1.0  # with a longer heartbeat round trip, a machine loses time on every file and command
 IDLE_S = 60.0  # jobs take seconds to begin, so a shorter idle time is normal
 IDLE_SHARE = 0.25  # this share of a machine's cores may be idle, because a core is kept for each free GPU
-# Machines report these reasons themselves, with measurements, so they are not listed a second time.
-MEASURED = frozenset({unschedulable.DISK_PRESSURE, unschedulable.MEMORY_PRESSURE})
+SLOW_SHARE = 0.8  # a machine is slow below this share of its expected rate; above it the difference may be chance
+# These conditions slow a machine down, but do not stop it from getting jobs.
+SLOWING = frozenset(
+    {
+        ConditionType.OVERHEATING,
+        ConditionType.CPU_THROTTLED,
+        ConditionType.NODE_DUPLICATED,
+        ConditionType.NETWORK_DEGRADED,
+    }
+)
+HINDERING = SLOWING | {ConditionType.NODE_IDLE}  # with these, a machine is no measure for the others
+SELF_REPORTED = SLOWING | {ConditionType.DISK_FILLING}  # the causes that are accepted from a machine's own report
 MAKERS = ("NVIDIA ", "GeForce ", "Tesla ")  # uninformative words in GPU names
 
 
@@ -41,16 +51,39 @@ class SlowdownInputs:
     waits: Sequence[Condition] = ()  # what the deciders are waiting for; only the leader knows
 
 
-def add_slowdown_causes(rows: Iterable[NodeRow], inputs: SlowdownInputs) -> tuple[NodeRow, ...]:
+def analyze_machines(rows: Iterable[NodeRow], inputs: SlowdownInputs) -> MachineAnalysis:
     """Add to each member's row its hardware, its expected games per hour and the causes of any slowdown."""
     rows = tuple(rows)
     analyzer = SlowdownAnalyzer(inputs, {row.node_id for row in rows if row.alive})
+    causes = {row.node_id: tuple(analyzer.find_causes(row)) for row in rows}
+    rows = tuple(row.model_copy(update={"hardware": analyzer.describe_hardware(row)}) for row in rows)
+
+    hindered = {node for node, found in causes.items() if any(cause.type in HINDERING for cause in found)}
+    expected = expected_games_per_h(rows, analyzer.shares, hindered)
+
     analyzed = []
+    slow: list[Condition] = []
     for row in rows:
-        causes = tuple(render_slowdown_causes(analyzer.find_causes(row), row.node_id))
-        analyzed.append(row.model_copy(update={"hardware": analyzer.describe_hardware(row), "causes": causes}))
-    expected = expected_games_per_h(analyzed, analyzer.shares)
-    return tuple(row.model_copy(update={"expected_per_h": expected[row.node_id]}) for row in analyzed)
+        node = row.node_id
+        rendered = tuple(render_slowdown_causes(causes[node], node))
+        analyzed.append(row.model_copy(update={"expected_per_h": expected[node], "causes": rendered}))
+        slow += _check_slowness(row, expected[node], causes[node])
+    return MachineAnalysis(tuple(analyzed), tuple(slow))
+
+
+def _check_slowness(row: NodeRow, expected_per_h: float | None, causes: Iterable[Condition]) -> Iterator[Condition]:
+    """Yield NodeSlow if a machine takes jobs, but is slow for a known cause. Its value is the lost games per hour."""
+    games_per_h = row.games_per_h or 0.0
+    is_fast_enough = expected_per_h is not None and games_per_h >= SLOW_SHARE * expected_per_h
+    cause = next((cause for cause in causes if cause.type in SLOWING), None)
+    if cause is not None and not (is_fast_enough or row.unfit or row.draining):
+        yield Condition(
+            type=ConditionType.NODE_SLOW,
+            message=f"{row.node_id} is slower than it should be.",
+            detail=cause.summary,
+            node=row.node_id,
+            value=max(0.0, (expected_per_h or 0.0) - games_per_h),
+        )
 
 
 class SlowdownAnalyzer:
@@ -96,7 +129,7 @@ class SlowdownAnalyzer:
         if not row.alive:
             yield self._no_contact_condition(row)
             return
-        causes = [*self._unschedulable_causes(row), *self._self_reported_causes(row), *self._network_causes(row)]
+        causes = [*self._reported_causes(row), *self._setup_causes(row), *self._network_causes(row)]
         yield from causes
         if not causes and not row.unfit and not row.draining:
             yield from self._idle_causes(row)
@@ -120,15 +153,11 @@ class SlowdownAnalyzer:
             since=None if silent_s is None else max(0.0, self._inputs.now - silent_s),
         )
 
-    def _unschedulable_causes(self, row: NodeRow) -> Iterator[Condition]:
-        """Yield the reasons why a machine gets no jobs, whatever its free capacity."""
-        reason = unschedulable.infer_reason_code(row.unfit_reason, row.unfit)
+    def _setup_causes(self, row: NodeRow) -> Iterator[Condition]:
+        """Yield a condition if a node shares its cores with another, or if its clock is wrong."""
         colocated = self._colocated.get(row.node_id, ())
         machine = self._inputs.seen.machines.get(row.node_id)
-        if reason and not (reason in MEASURED and machine is not None):
-            yield Condition(type=ConditionType.NODE_UNSCHEDULABLE, reason=reason, message=row.unfit)
-
-        if colocated and machine is not None and reason != unschedulable.DUPLICATE_KEY:
+        if colocated and machine is not None and row.unfit_reason != unschedulable.DUPLICATE_KEY:
             offered_cores = row.cores + sum(member.cores for member in colocated)
             others = join_names(sorted(member.node for member in colocated))
             text = (
@@ -145,13 +174,15 @@ class SlowdownAnalyzer:
             )
             yield Condition(type=ConditionType.CLOCK_SKEW, message=text, value=row.clock_ahead_s)
 
-    def _self_reported_causes(self, row: NodeRow) -> Iterator[Condition]:
-        machine = self._inputs.seen.machines.get(row.node_id)
-        if machine is None:
-            return
-        for condition in machine.lacks:
-            if condition.kind in CAUSE_KINDS.values():
-                yield condition.to_condition(self._inputs.now)
+    def _reported_causes(self, row: NodeRow) -> Iterator[Condition]:
+        """Yield why a machine gets no jobs, and what it has noticed itself, with start times on this node's clock."""
+        seen = self._inputs.seen
+        causes = [seen.unfit[row.node_id]] if row.node_id in seen.unfit else []
+        if machine := seen.machines.get(row.node_id):
+            causes += [condition for condition in machine.conditions if condition.type in SELF_REPORTED]
+        for cause in causes:
+            since = None if cause.since is None else cause.since - (row.clock_ahead_s or 0.0)
+            yield cause.model_copy(update={"since": since})
 
     def _network_causes(self, row: NodeRow) -> Iterator[Condition]:
         if callers := self._callers.get(row.node_id):
@@ -190,13 +221,17 @@ class SlowdownAnalyzer:
         yield Condition(type=ConditionType.NODE_IDLE, message=message, value=idle_cores, since=since, reason=reason)
 
 
-def expected_games_per_h(rows: Sequence[NodeRow], shares: Mapping[str, float]) -> dict[str, float | None]:
+def expected_games_per_h(
+    rows: Sequence[NodeRow], shares: Mapping[str, float], hindered: Collection[str]
+) -> dict[str, float | None]:
     """Estimate the games per hour that each machine should play, or None if there is no machine to compare it with.
 
-    `shares` has the share of each machine's cores that is available for selfplay now.
+    `shares` has the share of each machine's cores that is available for selfplay now. `hindered` machines are
+    slowed down or idle.
     """
     # The reference machines are those without a slowdown. Scale their rates up to all their cores.
-    unhindered_rows = [row for row in rows if row.games_per_h and shares.get(row.node_id) and runs_at_full_speed(row)]
+    playing_rows = (row for row in rows if row.games_per_h and shares.get(row.node_id))
+    unhindered_rows = [row for row in playing_rows if not row.unfit and row.node_id not in hindered]
     full_rates = {row.node_id: (row.games_per_h or 0.0) / shares[row.node_id] for row in unhindered_rows}
     nodes_by_hardware = defaultdict[str, list[str]](list)
     for row in unhindered_rows:
@@ -213,7 +248,7 @@ def expected_games_per_h(rows: Sequence[NodeRow], shares: Mapping[str, float]) -
     for row in rows:
         share = shares.get(row.node_id, 0.0)
         only_this_node = [row.node_id]
-        if not share or unschedulable.infer_reason_code(row.unfit_reason, row.unfit) in unschedulable.INTENDED:
+        if not share or row.unfit_reason in unschedulable.INTENDED:
             expected[row.node_id] = 0.0
         elif row.hardware in typical_rates and nodes_by_hardware[row.hardware] != only_this_node:
             expected[row.node_id] = share * typical_rates[row.hardware]
@@ -222,11 +257,6 @@ def expected_games_per_h(rows: Sequence[NodeRow], shares: Mapping[str, float]) -
         else:
             expected[row.node_id] = None
     return expected
-
-
-def runs_at_full_speed(row: NodeRow) -> bool:
-    """Whether nothing is slowing a machine down now. A forecast that its disk will fill up does not count."""
-    return not row.unfit and all(cause.kind not in SLOWING | {"work"} for cause in row.causes)
 
 
 def find_oversubscribed_nodes(

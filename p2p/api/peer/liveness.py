@@ -21,7 +21,7 @@ from p2p.membership.liveness.gossip_service import MESSAGE_BYTES_MAX, GossipServ
 from p2p.membership.liveness.heartbeat_sender import Clocks, HeartbeatResponse
 from p2p.transport.member_websocket import CLOSE_S, KEY_BYTES
 from p2p.transport.server.error_responses import RequestError, parse_request_body
-from p2p.transport.server.json_io import Handlers, json_response
+from p2p.transport.server.json_io import Handlers, raw_json_response
 
 
 def gossip_handlers(gossip: GossipService, broadcaster: EventBroadcaster) -> Handlers:
@@ -80,6 +80,7 @@ def heartbeat_handlers(leader: NodeFacade, clocks: Clocks) -> Handlers:
         summary = membership.leader_summary(state, now)
         summary = trim_summary(summary, node, len(state.members), is_guest=state.is_guest(node))
 
-        return json_response(HeartbeatResponse(epoch=state.epoch, wall=clocks.wall(), known=is_current, word=summary))
+        response = HeartbeatResponse(epoch=state.epoch, wall=clocks.wall(), known=is_current, word=summary)
+        return raw_json_response(response.model_dump_json(exclude_defaults=True))
 
     return {"POST /cluster/heartbeat": heartbeat}

@@ -31,7 +31,8 @@ from managers.cluster.usage_history import (
 )
 from managers.machine.node_store import SAMPLES_S, ResourceSample
 from managers.report.cluster_status import build_node_rows
-from managers.report.diagnostics.slowdowns import SlowdownInputs, add_slowdown_causes
+from managers.report.diagnostics.advice import MachineAnalysis
+from managers.report.diagnostics.slowdowns import SlowdownInputs, analyze_machines
 from managers.report.status_lists import CauseKind
 from managers.report.status_records import NodeRow
 from managers.runtime.every import periodic_service
@@ -88,27 +89,27 @@ class NodeRowCache:
         self._lock = asyncio.Lock()
         self._members: Mapping[str, Member] = {}
         self._expires_at = -math.inf
-        self._rows: tuple[NodeRow, ...] = ()
+        self._analysis = MachineAnalysis()
 
-    async def get_rows(self) -> tuple[NodeRow, ...]:
-        """Return the rows as this node knows them."""
+    async def get_analysis(self) -> MachineAnalysis:
+        """Return the rows and the slow machines as this node knows them."""
         async with self._lock:
             state = self._source.state
             started = self._monotonic()
             if state.members is not self._members or started >= self._expires_at:
-                self._rows = await run_in_thread(self._make_row_builder(state))
+                self._analysis = await run_in_thread(self._make_row_builder(state))
                 self._members = state.members
                 build_s = self._monotonic() - started
                 self._expires_at = started + max(ROWS_TTL_S, ROWS_TTL_PER_BUILD_TIME * build_s)
-            return self._rows
+            return self._analysis
 
-    def _make_row_builder(self, state: ClusterState) -> Callable[[], tuple[NodeRow, ...]]:
+    def _make_row_builder(self, state: ClusterState) -> Callable[[], MachineAnalysis]:
         source = self._source
         own_node = source.settings.node.node_id
         silent_nodes = source.local.silent_nodes
         voters = source.board.voters
         inputs = SlowdownInputs(state, source.board.known_nodes(), source.clock(), source.local.wait_conditions)
-        return lambda: add_slowdown_causes(
+        return lambda: analyze_machines(
             build_node_rows(state, own_node, silent_nodes, OWN_VERSIONS, inputs.seen, voters), inputs
         )
 
@@ -123,7 +124,7 @@ def node_list_handlers(source: NodeFacade, peers: PeerQueryForwarder, table: Nod
             with suppress(RequestError):
                 return raw_json_response(await peers.fetch_bytes(leader.node, request.raw_path, LEADER_S))
 
-        rows = await table.get_rows()
+        rows, _ = await table.get_analysis()
         caller = request.get(SENDER, source.settings.node.node_id)
 
         def encode() -> str:

@@ -8,7 +8,7 @@ loop's thread.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -19,10 +19,10 @@ from managers.audit.valid_ratings import with_valid_ratings
 from managers.cluster.forwarded_conditions import OBSERVED_TYPES
 from managers.rental.ledger import Ledger
 from managers.report.cluster_status import build_node_rows
-from managers.report.diagnostics.advice import MEMBER_ROW, build_advice
+from managers.report.diagnostics.advice import MEMBER_ROW, MachineAnalysis, build_advice
 from managers.report.diagnostics.advice_records import Advice, AdviceRow
 from managers.report.status_cache import HEALTH_CONDITIONS_MAX
-from managers.report.status_records import NodeRow, NodeStatus, encode_status
+from managers.report.status_records import NodeStatus, encode_status
 from managers.runtime.condition import ConditionType
 from managers.serving.champion_ratings import node_strength_conditions
 from managers.state.cluster_state import ClusterState
@@ -42,7 +42,7 @@ LEADER_S = 2.0  # how long to wait for the leader's advice
 # Ids of the leader's rows for conditions that the affected node also reports itself.
 FORWARDED_LINES = frozenset(f"{MEMBER_ROW} {kind}" for kind in ConditionType if kind not in OBSERVED_TYPES)
 HandlerWrapper = Callable[[Handler], Handler]
-FetchNodeRows = Callable[[], Awaitable[Sequence[NodeRow]]]  # the rows of `/nodes`
+FetchMachines = Callable[[], Awaitable[MachineAnalysis]]
 THREAD_S = 10.0  # how long a request waits for work in a thread
 
 
@@ -51,11 +51,11 @@ class _CachedAdvice:
     """The latest encoded advice, and the inputs that it was built from."""
 
     status: NodeStatus
-    rows: Sequence[NodeRow]
+    machines: MachineAnalysis
     body: bytes
 
 
-def advice_handlers(source: NodeFacade, via_leader: HandlerWrapper, machines: FetchNodeRows) -> Handlers:
+def advice_handlers(source: NodeFacade, via_leader: HandlerWrapper, fetch_machines: FetchMachines) -> Handlers:
     """Build the handler of `/advice`. `via_leader` wraps a handler so that it forwards requests to the leader."""
     cached: _CachedAdvice | None = None
 
@@ -63,9 +63,9 @@ def advice_handlers(source: NodeFacade, via_leader: HandlerWrapper, machines: Fe
         nonlocal cached
         await source.board.refresh_if_stale()
         status = source.board.status
-        rows = await machines()
-        if cached is None or cached.status is not status or cached.rows is not rows:
-            cached = _CachedAdvice(status, rows, build_advice(status, rows).model_dump_json().encode())
+        machines = await fetch_machines()
+        if cached is None or cached.status is not status or cached.machines is not machines:
+            cached = _CachedAdvice(status, machines, build_advice(status, machines).model_dump_json().encode())
         return raw_json_response(cached.body)
 
     query_leader = via_leader(local_advice)

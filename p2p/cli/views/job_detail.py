@@ -51,7 +51,7 @@ def _build_summary_fields(job: JobDetail) -> dict[str, object]:
     return {
         "Job": job.id,
         "Kind": f"{job.kind} of {job.game}",
-        "Status": job.why if job.why.startswith(job.status) else f"{job.status}: {job.why}",
+        "Status": f"{job.status}: {job.why}" if job.status in {"queued", "leased", "succeeded"} else job.why,
         "Node": job.node,
         "Net": job.net,
         "Progress": job.progress,

@@ -10,6 +10,7 @@ from rich.text import Text
 
 from managers.events.records import ActivityLine
 from managers.report.diagnostics.advice import FROM_SCRATCH_HINT, build_advice, is_starting_from_scratch
+from managers.report.diagnostics.headline import PLATEAU_ID
 from managers.report.diagnostics.problems import champion_label, own_conditions
 from managers.report.learning.strength_text import describe_strength, format_champion_elo
 from managers.report.status_records import ChampionStatus, GameStatus, JobStatusRow, NodeStatus
@@ -116,9 +117,9 @@ def render_advice(status: NodeStatus, summary: ClusterSummary | None = None) -> 
     """Render the problems and their costs, without what `summary` has said. Without one, a headline comes first."""
     advice = build_advice(status)
     if summary is None:
-        other_rows = [row for row in advice.advice if row is not advice.headline_row]
-        # A headline may quote the most costly problem, which follows anyway.
-        is_repeated = any(advice.headline.second.startswith(row.text) for row in other_rows)
+        other_rows = [row for row in advice.advice if row.text != advice.headline.text]
+        # The headline of a plateau quotes the most costly problem, which follows anyway.
+        is_repeated = advice.headline.id == PLATEAU_ID and bool(other_rows)
         headline = advice.headline.text if is_repeated else f"{advice.headline.text} {advice.headline.second}"
         yield Text(one_line(add_program_paths(headline)), STYLES[advice.headline.level])
     else:

@@ -30,7 +30,7 @@ from managers.report.status_cache import StatusCache
 from managers.runtime.condition import OUTAGE_TYPES, Condition, ConditionType
 from managers.runtime.every import periodic_service
 from managers.runtime.service import Service
-from managers.runtime.unschedulable_reasons import INTENDED, infer_reason_code
+from managers.runtime.unschedulable_reasons import INTENDED
 from managers.state.records.members import LEADER
 from p2p.node.monitoring.notification_sender import ClusterNotificationSender
 from p2p.node.orchestrator import Node
@@ -179,21 +179,21 @@ class IncidentMonitor:
     def _observe_connectivity(self) -> MemberReachability:
         local = self._local
         reachability = self._reachability
-        unfit = self._local.unfit_nodes
         disconnected = self._voters.unresponsive_voters if self._gossip.connected_peers() else local.state.members
         lease_s = local.settings.jobs.lease_seconds
         reachability.update(
             local.state, time.monotonic(), lease_s, is_leader=local.is_leader, disconnected=disconnected
         )
         self._paused &= reachability.unreachable  # a silent node no longer reports that it is paused
-        self._paused |= {node for node, reason in unfit.items() if infer_reason_code("", reason) in INTENDED}
+        unschedulable = local.membership.unschedulable_nodes(local.state, time.monotonic())
+        self._paused |= {node for node, condition in unschedulable.items() if condition.reason in INTENDED}
         return MemberReachability(
             local.state,
             reachable=reachability.reachable,
             unreachable=reachability.unreachable,
             stopped=reachability.stopped,
             paused=self._paused,
-            unschedulable=unfit,
+            unschedulable=local.unfit_nodes,
             disconnected_voters=self._voters.unresponsive_voters,
             ledger=self._renting.ledger,
             voters=self._voters.current_voters,

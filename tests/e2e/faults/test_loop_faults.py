@@ -223,7 +223,7 @@ def test_on_a_full_disk_no_job_begins_and_the_loop_answers_until_there_is_room(t
 
     async def run() -> None:
         async with node(tiny(tmp_path, {"node.disk_floor_gb": 2.0}), world) as pipeline:
-            why = "disk: only 0 MB left, but jobs need 2 GB (node.disk_floor_gb): free some space"
+            why = "only 0 MB of disk space left, but jobs need 2 GB (node.disk_floor_gb): free some space"
             await until(lambda: why in waits(pipeline, "jobs"))
             for body in (HaltAll(by="person", reason="looks"), ResumeAll(by="person")):
                 assert (await pipeline.node.proposer("person").propose(body)).accepted

@@ -141,7 +141,7 @@ class StubLocalNode:
         self.conditions = ConditionRegistry(self.clock)
         self.duties, self.is_write_blocked = DutyRegistry(self.conditions, self.clock, self.name), lambda: False
         self.membership = SimpleNamespace(peer_files_digest=lambda _node: "")
-        self.machine = SimpleNamespace(unfit_message="", gpus=tuple)
+        self.machine = SimpleNamespace(unschedulable=None, gpus=tuple)
         self.events = SimpleNamespace(publish_games_copied=lambda _game, _games: None)
 
     @property

@@ -140,9 +140,14 @@ class InMemoryLeader:
         self.log = InMemoryConsensus(router)
         self.work_max, self.worked = work_max, 0  # calls in one decision: allowed, and the most so far
         self._sequence = 0
-        jobs: Any = SimpleNamespace(pause_reason="", running={}, usage=dict, device_mismatch="")
+        jobs: Any = SimpleNamespace(running={}, usage=dict, device_mismatch="")
         self.membership = Membership(
-            NodeIdentity("v", SESSION), LiveSettings(self.settings), jobs, SimpleNamespace(is_leader=True), NoGossip()
+            NodeIdentity("v", SESSION),
+            LiveSettings(self.settings),
+            jobs,
+            SimpleNamespace(unschedulable=None),
+            SimpleNamespace(is_leader=True),
+            NoGossip(),
         )
         consensus: Any = self.log
         feed: Any = None

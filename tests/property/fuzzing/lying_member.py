@@ -14,7 +14,6 @@ from managers.cluster.hardware_reports import (
     OWN_VERSIONS,
     PROTOCOL,
     GpuReport,
-    MachineCondition,
     MachineReport,
     NodeGpus,
     NodeResources,
@@ -22,6 +21,7 @@ from managers.cluster.hardware_reports import (
 from managers.cluster.heartbeat_table import NodeReport, ReportedRunningJob
 from managers.deciders.scheduling.gauntlet_parts import PendingChunk
 from managers.jobs.progress_summary import JobProgress, ProgressMetrics, RunTimeEstimate
+from managers.runtime.condition import Condition
 from managers.state import commands as asked
 from managers.state.field_bounds import BOUNDS, COUNT_MAX
 from managers.state.records.jobs import Job, SoloTrainingTime
@@ -240,7 +240,7 @@ class LyingMember:
             index=0, name="H100", uuid="GPU-1", memory_bytes=80 << 30, memory_free_bytes=70 << 30, busy_percent=50.0,
             trouble="", jobs=tuple(it.id for it in mine[:1]), celsius=60.0, slowed_by_heat=False,
         )  # fmt: skip
-        lack = MachineCondition(kind="heat", text="it is hot", value=90.0, for_s=5.0)
+        hot = Condition(type="Overheating", message="it is hot", value=90.0)
         return NodeReport(
             session=self.session,
             versions=OWN_VERSIONS,
@@ -251,7 +251,7 @@ class LyingMember:
             jobs=tuple(ReportedRunningJob(job=it.id, fence=it.fence, ahead=ahead, word=word) for it in mine[:200]),
             champions={GAME: digest(5)}, round_trip_s=0.1, clock_ahead_s=0.1,
             gpus=NodeGpus(devices=(gpu,)),
-            machine=MachineReport(processor="x86", cores=4, boot_id="b", lacks=(lack,), unreached={"h": "it is down"}),
+            machine=MachineReport(processor="x86", cores=4, boot_id="b", conditions=(hot,), unreached={"h": "down"}),
         )  # fmt: skip
 
     def _build_event(self) -> BroadcastEvent:

@@ -1,8 +1,6 @@
 """Builds cluster statuses without a cluster."""
 
-from collections.abc import Sequence
-
-from managers.report.diagnostics.advice import list_problems
+from managers.report.diagnostics.advice import NO_MACHINES, MachineAnalysis, list_problems
 from managers.report.diagnostics.advice_records import AdviceRow
 from managers.report.diagnostics.problems import derive_conditions
 from managers.report.node_status import StatusInputs, build_node_status
@@ -93,6 +91,6 @@ def list_findings(status: NodeStatus):
         )
 
 
-def build_advice_rows(status: NodeStatus, machines: Sequence[NodeRow] = ()) -> tuple[AdviceRow, ...]:
+def build_advice_rows(status: NodeStatus, machines: MachineAnalysis = NO_MACHINES) -> tuple[AdviceRow, ...]:
     """The rows for everything that is wrong, without the limit of `build_advice`."""
     return tuple(entry.row for entry in list_problems(status, machines))

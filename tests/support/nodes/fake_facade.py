@@ -190,7 +190,7 @@ def build_server_parts(
         **daemon_handlers(door),
         **event_handlers(door.journal, router, streams),
         **login_session_handlers(gate, secrets.token_bytes),
-        **advice_handlers(door, lambda handler: handler, machines.get_rows),
+        **advice_handlers(door, lambda handler: handler, machines.get_analysis),
         **openapi_handlers(),
         **(more or {}),
     }

@@ -13,6 +13,10 @@ from managers.machine.node_folder import NodeFolder
 from managers.machine.resource_monitor import ResourceSnapshot
 from managers.pipeline import Pipeline
 from managers.promotion.installer import champion_file_condition
+from managers.runtime.unschedulable_reasons import (
+    DISK_PRESSURE,
+    unschedulable_condition,
+)
 from managers.state.state_machine import StateMachine
 from tests.support.builders.cluster_state import GAME, StateBuilder
 from tests.support.builders.settings import build_settings
@@ -20,7 +24,9 @@ from tests.support.nodes.lone_node import lone_pipeline
 from tests.support.system.virtual_time import run_virtual
 from tests.unit.managers.jobs.test_job_manager import FakeLauncher
 
-FULL = ResourceSnapshot(0, 1, 1, 1, 0.0, 1, 0, unfit="disk: 0.0 GB free")
+FULL = ResourceSnapshot(
+    0, 1, 1, 1, 0.0, 1, 0, conditions=(unschedulable_condition(DISK_PRESSURE, "disk: 0.0 GB free"),)
+)
 
 
 class FakeLeadership:
@@ -54,7 +60,7 @@ def test_silent_nodes_those_not_heard_yet_and_a_node_without_room_get_no_jobs_an
     assert pipeline.node.membership.unfit_nodes(cluster.state, 1031.0) == {"b": "silent for 31 s"}
     assert pipeline.node.unfit_nodes == {}
     pipeline.node.machine.resources = FULL
-    assert pipeline.node.unfit_nodes == {"a": FULL.unfit}
+    assert pipeline.node.unfit_nodes == {"a": FULL.pressure.summary}
 
 
 def test_people_are_told_what_is_wrong_with_files_and_members_but_not_of_a_net_on_its_way(tmp_path: Path):

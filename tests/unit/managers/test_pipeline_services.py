@@ -13,6 +13,11 @@ from managers.machine.gpu_probe import Gpu, GpuSnapshot
 from managers.machine.node_folder import NodeFolder
 from managers.machine.resource_monitor import ResourceSnapshot
 from managers.promotion.installer import champion_file_condition
+from managers.runtime.unschedulable_reasons import (
+    DISK_PRESSURE,
+    MEMORY_PRESSURE,
+    unschedulable_condition,
+)
 from managers.state import commands
 from managers.state.ports import ExitCause
 from managers.state.records.members import NodeTrustOrigin
@@ -184,7 +189,7 @@ async def test_a_pause_for_the_owner_stops_jobs_quickly_and_explains_the_wait(ho
         assert host.cluster.job(name).status == "queued"
         assert loop.node.jobs.stop_timeout_s < normal_stop_s
         assert any(loop.node.machine.pause.reason in wait.message for wait in loop.node.wait_conditions)
-        assert loop.node.report.unfit_reason == loop.node.machine.pause.condition.reason
+        assert loop.node.report.unschedulable == loop.node.machine.pause.condition
 
 
 @threadless
@@ -217,7 +222,9 @@ async def test_low_memory_is_published_once(host):
     async with host.build():
         await asyncio.sleep(REACTION_S)
         assert not host.events("MEMORY_PRESSURE")
-        host.resources = replace(IDLE_MACHINE, unfit="memory: full", memory_free_bytes=5)
+        host.resources = replace(
+            IDLE_MACHINE, conditions=(unschedulable_condition(MEMORY_PRESSURE, "memory: full"),), memory_free_bytes=5
+        )
         await asyncio.sleep(2 * pipeline.PASS_S)
     assert [event["available_bytes"] for event in host.events("MEMORY_PRESSURE")] == [5]
 
@@ -356,7 +363,9 @@ async def test_learning_deadlines_pause_while_no_job_can_run(host, cores, unfit,
     host.cluster.do(commands.SetVoters(voters=("a",)))
     host.cluster.write_problem = write_problem
     node = host.build(pipeline.EVERYTHING).node
-    node.machine.resources = replace(IDLE_MACHINE, unfit=unfit)
+    node.machine.resources = replace(
+        IDLE_MACHINE, conditions=(unschedulable_condition(DISK_PRESSURE, unfit),) if unfit else ()
+    )
     node.conditions.refresh()
     host.cluster.advance(5)
     node.conditions.refresh()

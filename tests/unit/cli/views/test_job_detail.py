@@ -7,7 +7,7 @@ from tests.support.builders.cluster_state import GAME, A
 from tests.unit.cli.harness import squeeze
 
 QUEUED = {
-    "id": "job-1", "kind": "selfplay", "game": GAME, "status": "queued", "why": "queued behind job-0", "node": None,
+    "id": "job-1", "kind": "selfplay", "game": GAME, "status": "queued", "why": "waiting for a node", "node": None,
     "queued_at": 1e9, "started_at": None, "attempts": 0, "attempts_max": 3, "losses": 0, "fence": 0, "progress": "",
     "reason": "", "cpu_s": None, "rss_bytes": None, "priority": 1, "cores": 2, "spec": {}, "outcome": None,
     "history": [],
@@ -26,7 +26,7 @@ def list_added_lines(**fields):
 
 def test_a_queued_job_has_no_empty_fields():
     lines = squeeze(describe())
-    assert lines[:3] == ["Job job-1", f"Kind selfplay of {GAME}", "Status queued behind job-0"]
+    assert lines[:3] == ["Job job-1", f"Kind selfplay of {GAME}", "Status queued: waiting for a node"]
     assert lines[3:] == [f"Queued {format_time(1e9)}", "Priority 1", "Cores 2"]
 
 

@@ -224,7 +224,7 @@ def test_a_plain_line_has_the_forecast_and_is_repeated_only_for_another_champion
 @pytest.mark.parametrize(
     ("headline", "rows", "covered", "lines"),
     [
-        ("a", "ab", None, ["Headline. Detail.", "b"]),
+        ("a", ["Headline.", "b"], None, ["Headline. Detail.", "b"]),
         ("standstill", ["Detail."], None, ["Headline.", "Detail."]),
         ("standstill", "", None, ["Headline. Detail."]),
         ("a", "ab", ["a"], ["Rolled back. It lost.", "b"]),

@@ -5,8 +5,9 @@ import math
 import pytest
 
 from managers.cluster.gpu_efficiency import UsefulGpuWork, classify_gpu_time
-from managers.cluster.hardware_reports import MachineCondition, MachineReport, NodeGpus
+from managers.cluster.hardware_reports import MachineReport, NodeGpus
 from managers.cluster.heartbeat_table import ReportedRunningJob
+from managers.runtime.condition import Condition
 from managers.state.commands import RemoveMember
 from p2p.auth.access_tokens import make_view_token
 from tests.support.builders.cluster_state import GAME, training
@@ -155,10 +156,12 @@ def test_jobs_share_the_working_gpus_by_their_cores(fault):
     assert classify(fleet, jobs=()) == {"idle": 1}
 
 
-@pytest.mark.parametrize(("gpus", "problem", "unused"), [(0, "heat", 0), (0, "gpu", 1), (1, "heat", 1)])
+@pytest.mark.parametrize(
+    ("gpus", "problem", "unused"), [(0, "Overheating", 0), (0, "GpuDegraded", 1), (1, "Overheating", 1)]
+)
 def test_a_machine_that_lists_no_gpu_is_wasted_only_if_it_should_have_one(gpus, problem, unused):
     fleet = MeteredFleet(1).start_all(gpus=gpus)
-    machine = MachineReport(lacks=(MachineCondition(kind=problem, text=""),))
+    machine = MachineReport(conditions=(Condition(type=problem, message=""),))
     assert classify(fleet, gpus=NodeGpus(), machine=machine)["gpu_unused"] == unused
 
 

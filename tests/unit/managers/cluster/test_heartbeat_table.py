@@ -12,6 +12,11 @@ from managers.cluster.heartbeat_table import (
 )
 from managers.deciders.scheduling.free_capacity import ReportedCapacity
 from managers.report.cluster_status import build_node_rows
+from managers.runtime.condition import Condition
+from managers.runtime.unschedulable_reasons import (
+    DISK_PRESSURE,
+    unschedulable_condition,
+)
 from managers.state.commands import Invite, Join
 from tests.support.builders.cluster_state import StateBuilder
 from tests.unit.managers.split_gauntlet_state import SplitGauntletState, ahead
@@ -26,7 +31,9 @@ def report(
     session: int = 1, *, protocol: int = OWN_VERSIONS.protocol, rules: str = OWN_VERSIONS.rules, unfit: str = ""
 ) -> NodeReport:
     versions = OWN_VERSIONS.model_copy(update={"protocol": protocol, "rules": rules})
-    return NodeReport(session=session, versions=versions, resources=MACHINE.model_copy(update={"unfit": unfit}))
+    unschedulable = unschedulable_condition(DISK_PRESSURE, unfit) if unfit else None
+    resources = MACHINE.model_copy(update={"unfit": unfit})
+    return NodeReport(session=session, versions=versions, resources=resources, unschedulable=unschedulable)
 
 
 def members(*joins: Join) -> StateBuilder:
@@ -66,9 +73,15 @@ def test_members_that_left_are_forgotten_and_the_number_is_bounded(monkeypatch: 
 def test_other_rules_and_short_machines_get_no_jobs(told: NodeReport, why: str):
     cluster, seen = members(Join(node="a", session=1, cores=1)), HeartbeatTable()
     seen.heard("a", told, NOW)
-    found = seen.unfit(cluster.state)
-    assert found.get("a", "").startswith(why)
-    assert bool(found) == bool(why)
+    found = seen.unschedulable_nodes(cluster.state)
+    assert [condition.summary[: len(why)] for condition in found.values()] == ([why] if why else [])
+
+
+def test_a_member_cannot_pass_another_kind_of_condition_to_the_cluster():
+    cluster, seen = members(Join(node="a", session=1, cores=1)), HeartbeatTable()
+    claim = Condition(type="QuorumLost", severity="critical", message="x" * 300, remedy="y" * 300, node="b")
+    seen.heard("a", report().model_copy(update={"unschedulable": claim}), NOW)
+    assert seen.unschedulable_nodes(cluster.state) == {"a": unschedulable_condition("", "x" * 301)}
 
 
 def test_before_a_report_of_this_session_the_record_speaks():
@@ -78,7 +91,7 @@ def test_before_a_report_of_this_session_the_record_speaks():
     )
     seen = HeartbeatTable()
     seen.heard("a", report(1), NOW)
-    assert list(seen.unfit(cluster.state)) == ["a"]
+    assert list(seen.unschedulable_nodes(cluster.state)) == ["a"]
 
 
 def test_rows_show_what_was_heard():
@@ -86,7 +99,7 @@ def test_rows_show_what_was_heard():
     seen.heard("a", report(unfit="disk"), NOW)
     known = NodesSnapshot(
         {"a": seen.latest["a"].report},
-        seen.unfit(cluster.state),
+        seen.unschedulable_nodes(cluster.state),
         heard_ago_s={"a": 2.5},
         health={"a": "degraded: disk"},
     )

@@ -9,6 +9,12 @@ from managers.cluster.hardware_reports import OWN_VERSIONS
 from managers.cluster.heartbeat_table import NodeReport, ReportedRunningJob
 from managers.cluster.leader_summary import LeaderSummary, build_summary, trim_summary
 from managers.jobs.progress_summary import JobProgress, build_job_progress
+from managers.runtime.unschedulable_reasons import (
+    DISK_PRESSURE,
+    PREEMPTED,
+    RULES_DIFFER,
+    unschedulable_condition,
+)
 from managers.state.commands import Drain, ExpireLeases, Join, RemoveMember, TakeRole
 from managers.state.records.members import LEADER
 from p2p.membership.liveness.heartbeat_sender import RESPONSE_BYTES_MAX, HeartbeatResponse
@@ -32,13 +38,18 @@ def test_a_node_that_does_not_lead_shows_what_the_leader_says_of_those_that_it_d
     membership, summary = (
         pipeline.node.membership,
         LeaderSummary(
-            silent_s={"c": 40.0, "a": 99.0}, unfit={"c": "disk"}, jobs={"job": JobProgress(progress="3 games")}
+            silent_s={"c": 40.0, "a": 99.0},
+            unfit={"c": unschedulable_condition(DISK_PRESSURE, "disk")},
+            jobs={"job": JobProgress(progress="3 games")},
         ),
     )
     membership.update(cluster.state, 0.0)
     membership.record_leader_response(cluster.state, "b", summary, 100.0)
     seen = membership.nodes_snapshot(cluster.state, 102.0)
-    assert (seen.unfit, seen.heard_ago_s) == ({"c": "disk"}, {"b": 2.0, "c": 42.0})
+    assert (seen.unfit, seen.heard_ago_s) == (
+        {"c": unschedulable_condition(DISK_PRESSURE, "disk")},
+        {"b": 2.0, "c": 42.0},
+    )
     assert membership.silent_reasons(cluster.state, 102.0) == {"c": "silent for 42 s"}
     assert membership.job_progress(cluster.state) == {"job": JobProgress(progress="3 games")}
     membership.record_leader_response(cluster.state, "b", LeaderSummary(), 103.0)
@@ -93,7 +104,7 @@ def test_the_leader_tells_of_silent_and_unfit_nodes_and_of_the_jobs_that_nodes_h
     membership.record_heartbeat("b", NodeReport(session=1, versions=old, jobs=jobs), 1020.0)
     told = membership.leader_summary(cluster.state, 1040.0)
     assert told.silent_s == {"c": 40.0}
-    assert told.unfit["b"].startswith("plays by other rules")
+    assert told.unfit["b"].reason == RULES_DIFFER
     assert told.jobs == {name: progress}
     assert membership.decide_lease_revocations(cluster.state, 1060.0).commands == (ExpireLeases(node="b", session=1),)
     membership._leadership = SimpleNamespace(is_leader=False)
@@ -104,10 +115,12 @@ def test_the_longest_word_fits_an_answer():
     long = "\u20ac" * 300
     word = LeaderSummary(
         silent_s={f"{number:03}".ljust(200, "n"): 1.5 for number in range(256)},
-        unfit={f"{number:03}".ljust(200, "n"): long for number in range(256)},
+        unfit={f"{number:03}".ljust(200, "n"): unschedulable_condition("R" * 64, long) for number in range(256)},
         jobs={f"{number:03}".ljust(200, "n"): JobProgress(progress=long[:200], silent_s=1.5) for number in range(100)},
     )
-    content = HeartbeatResponse(epoch=1, wall=1.0, known=True, word=word).model_dump_json().encode()
+    content = (
+        HeartbeatResponse(epoch=1, wall=1.0, known=True, word=word).model_dump_json(exclude_defaults=True).encode()
+    )
     assert len(content) < RESPONSE_BYTES_MAX
 
 
@@ -136,14 +149,16 @@ def test_the_leader_requeues_unnamed_jobs_but_does_not_count_the_time_in_which_i
 def test_summaries_for_guests_take_little_of_the_leaders_uplink_at_any_size():
     guests = [f"guest.aa{number:06x}" for number in range(256)]
     jobs = {f"job{number}": JobProgress(progress="x" * 200) for number in range(100)}
-    whole = build_summary(dict.fromkeys(guests, 100 / 3), dict.fromkeys(guests, "x" * 999), jobs)
+    whole = build_summary(
+        dict.fromkeys(guests, 100 / 3), dict.fromkeys(guests, unschedulable_condition(DISK_PRESSURE, "x" * 999)), jobs
+    )
     assert (
         trim_summary(whole, "own", 1000, is_guest=False) == trim_summary(whole, guests[0], 12, is_guest=True) == whole
     )
     for members in (13, 100, 1000):
         trimmed = trim_summary(whole, guests[-1], members, is_guest=True)
         assert guests[-1] in trimmed.silent_s.keys() & trimmed.unfit.keys()
-        assert 8 * len(trimmed.model_dump_json()) * members / 7.5 < 2e6
+        assert 8 * len(trimmed.model_dump_json(exclude_defaults=True)) * members / 7.5 < 2e6
 
 
 def test_a_node_that_has_just_resumed_takes_nobody_for_silent(tmp_path: Path):
@@ -168,13 +183,13 @@ def test_only_own_nodes_can_accuse_and_only_guests_can_be_accused(tmp_path):
 def test_the_summary_names_unfit_members_with_their_reasons_and_is_reused_for_a_moment(tmp_path):
     cluster = led_by("a")
     node = pipeline_of(cluster, tmp_path).node
-    node.jobs.pause_reason = "paused"
+    node.machine.pause.mark_preempted()
     membership = node.membership
     membership._leadership = FakeLeadership()
-    membership.record_heartbeat("b", report(unfit="full").model_copy(update={"unfit_reason": "DiskPressure"}), 10.0)
+    membership.record_heartbeat("b", report(unfit="full"), 10.0)
     summary = membership.leader_summary(cluster.state, 10.0)
-    assert (set(summary.unfit), summary.unfit_reasons) == ({"a", "b"}, {"b": "DiskPressure"})
-    assert membership.nodes_snapshot(cluster.state, 10.0).unfit_reasons == summary.unfit_reasons
+    assert {node: condition.reason for node, condition in summary.unfit.items()} == {"a": PREEMPTED, "b": DISK_PRESSURE}
+    assert membership.nodes_snapshot(cluster.state, 10.0).unfit == summary.unfit
 
     cluster.do(RemoveMember(node="b"))
     membership.update(cluster.state, 10.0)

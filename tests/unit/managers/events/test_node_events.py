@@ -2,6 +2,7 @@
 
 import logging
 from collections.abc import Callable
+from dataclasses import replace
 
 import pytest
 
@@ -12,7 +13,11 @@ from managers.events.publishers import PROGRESS_S, NodeEventPublisher, ServiceEv
 from managers.machine.resource_monitor import ResourceSnapshot
 from managers.promotion.installer import champion_file_condition
 from managers.runtime.service import ServiceState, ServiceStatus
-from managers.runtime.unschedulable_reasons import DISK_PRESSURE
+from managers.runtime.unschedulable_reasons import (
+    DISK_PRESSURE,
+    MEMORY_PRESSURE,
+    unschedulable_condition,
+)
 from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState
 from managers.state.ports import JobMessage
@@ -35,7 +40,7 @@ from tests.unit.managers.event_recorder import everything, short
 A, B = digest(10), digest(11)
 RESOURCES = ResourceSnapshot(
     disk_free_bytes=5, disk_bytes=100, memory_free_bytes=7, memory_bytes=200, cpu_percent=1.0, disk_floor_bytes=10,
-    memory_floor_bytes=20, unfit="disk: too little", unfit_reason=DISK_PRESSURE,
+    memory_floor_bytes=20, conditions=(unschedulable_condition(DISK_PRESSURE, "full"),),
 )  # fmt: skip
 TRAINING_STEP: JobMessage = {"event": "progress", "step": 40, "steps": 100, "total": 2.5, "samples_per_s": 9.0}
 GAUNTLET_ROW: JobMessage = {"event": "progress", "opponent": "champion", "games": 40, "wins": 30, "llr": 1.5}
@@ -197,10 +202,7 @@ def test_a_disk_that_is_full():
 
 def test_too_little_memory():
     node = Node()
-    found = ResourceSnapshot(
-        **{name: getattr(RESOURCES, name) for name in ResourceSnapshot.__slots__ if not name.startswith("unfit")},
-        unfit="memory: 7 bytes",
-    )
+    found = replace(RESOURCES, conditions=(unschedulable_condition(MEMORY_PRESSURE, "full"),))
     node.events.publish_low_resources(found, "/data")
     assert node.told() == [("MEMORY_PRESSURE", {"node_id": "n1", "available_bytes": 7, "threshold_bytes": 20})]
 
@@ -245,7 +247,7 @@ def of_a_node() -> set[DataEventType]:
     node.events.publish_progress(job(training()), TRAINING_STEP)
     node.events.publish_progress(job(gauntlet(), "j2"), GAUNTLET_ROW)
     node.events.publish_low_resources(RESOURCES, "/data")
-    node.events.publish_low_resources(ResourceSnapshot(0, 1, 0, 1, 0.0, 0, 1, "memory: none"), "/data")
+    node.events.publish_low_resources(ResourceSnapshot(0, 1, 0, 1, 0.0, 0, 1), "/data")
     node.events.publish_damaged_champion(champion_file_condition("Damaged", "gone", GAME), A)
     node.events.publish_curriculum({GAME: 1.0}, {})
     node.events.publish_events_missed(3, 9)

@@ -12,6 +12,10 @@ from managers.deciders.scheduling.training_coordinator import TrainingCoordinato
 from managers.jobs import distillation
 from managers.jobs.distillation import RETRY_S, DistillationService
 from managers.machine.gpu_probe import Gpu
+from managers.runtime.unschedulable_reasons import (
+    DISK_PRESSURE,
+    unschedulable_condition,
+)
 from managers.state.commands import Drain, HaltAll, ResumeAll, TakeRole
 from managers.state.exclusive_role import ExclusiveRole
 from managers.state.ports import ExitCause
@@ -111,7 +115,7 @@ def test_there_is_none_without_a_larger_champion_or_room_for_jobs(tmp_path: Path
         await node.look(succeed)
         node.arch = "of another version"
         await node.look(succeed)
-        node.arch, node.machine.unfit_message = "micro", "disk: it is full"
+        node.arch, node.machine.unschedulable = "micro", unschedulable_condition(DISK_PRESSURE, "full")
         await node.look(succeed)
         assert node.launcher.children == []
 

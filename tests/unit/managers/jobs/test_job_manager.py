@@ -154,7 +154,7 @@ class JobManagerHarness:
             grants or GpuAllocator(lambda _devices: 1),
         )
         self.inputs = inputs or NoOpInputFetcher()
-        self.machine = SimpleNamespace(unfit_message="")
+        self.machine = SimpleNamespace(unschedulable=None)
 
     @property
     def child(self) -> FakeChild:

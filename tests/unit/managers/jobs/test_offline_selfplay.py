@@ -16,6 +16,10 @@ from managers.jobs.offline_selfplay import (
 )
 from managers.machine.gpu_probe import Gpu
 from managers.machine.node_folder import NodeFolder
+from managers.runtime.unschedulable_reasons import (
+    DISK_PRESSURE,
+    unschedulable_condition,
+)
 from managers.state.commands import Cancel, Drain, HaltAll
 from managers.state.ports import ExitCause
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, B, StateBuilder, selfplay
@@ -196,7 +200,7 @@ def test_where_nothing_should_be_played_nothing_is(tmp_path: Path, cluster: Stat
         cluster.do(HaltAll(by="people", reason="a look"))
     if why == "draining":
         cluster.do(Drain(node="a"))
-    node.machine.unfit_message = "disk: it is full" if why == "unfit" else ""
+    node.machine.unschedulable = unschedulable_condition(DISK_PRESSURE, "full") if why == "unfit" else None
 
     async def main(group: asyncio.TaskGroup) -> None:
         await node.look(group)

@@ -30,15 +30,20 @@ def machine(monkeypatch: pytest.MonkeyPatch):
     ("disk_free", "memory_free", "unfit", "low"),
     [
         (2e9, 32e9, "", False),
-        (1.99e9, 32e9, "disk: only 1,990 MB left, but jobs need 2 GB (node.disk_floor_gb): free some space", True),
-        (0, 32e9, "disk: only 0 MB left, but jobs need 2 GB (node.disk_floor_gb): free some space", True),
-        (50e9, 1e9, "memory: 1.0 of 64.0 GB free: stop other programs", False),
-        (0, 0, "disk: only 0 MB left, but jobs need 2 GB (node.disk_floor_gb): free some space", True),
+        (
+            1.99e9,
+            32e9,
+            "only 1,990 MB of disk space left, but jobs need 2 GB (node.disk_floor_gb): free some space",
+            True,
+        ),
+        (0, 32e9, "only 0 MB of disk space left, but jobs need 2 GB (node.disk_floor_gb): free some space", True),
+        (50e9, 1e9, "only 1.0 of 64.0 GB of memory free: stop other programs", False),
+        (0, 0, "only 0 MB of disk space left, but jobs need 2 GB (node.disk_floor_gb): free some space", True),
     ],
 )
 def test_a_machine_without_disk_or_memory_is_unfit_and_says_why(machine, disk_free, memory_free, unfit, low):
     found = machine(disk_free, memory_free).measure()
-    assert (found.unfit, found.is_disk_low) == (unfit, low)
+    assert (found.pressure.summary if found.pressure else "", found.is_disk_low) == (unfit, low)
     assert (found.disk_free_bytes, found.memory_free_bytes) == (disk_free, memory_free)
 
 

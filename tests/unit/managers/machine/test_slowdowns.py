@@ -5,7 +5,6 @@ from pathlib import Path
 import pynvml
 import pytest
 
-from managers.cluster.hardware_reports import MachineCondition
 from managers.machine.gpu_probe import Gpu, GpuProbe
 from managers.machine.hardware import read_cpu_and_boot_id
 from managers.machine.slowdowns import ConditionStartTimes, find_hardware_slowdowns
@@ -31,8 +30,7 @@ def test_a_lack_lasts_until_it_is_gone_once():
     heat = Condition(type=ConditionType.OVERHEATING, message="91")
     times.stamp_start_times([heat], 10.0)
     conditions = times.stamp_start_times([heat.model_copy(update={"message": "93"}), disk], 25.0)
-    rows = [MachineCondition.from_condition(condition, 25.0) for condition in conditions]
-    assert [(row.kind, row.text, row.for_s) for row in rows] == [("heat", "93", 15.0), ("disk", "full", 0.0)]
+    assert [(condition.message, condition.since) for condition in conditions] == [("93", 10.0), ("full", 25.0)]
     assert times.stamp_start_times([], 30.0) == ()
     assert times.stamp_start_times([heat], 40.0)[0].since == 40.0
 

@@ -5,6 +5,10 @@ import pytest
 from managers.cluster.hardware_reports import OWN_VERSIONS
 from managers.cluster.heartbeat_table import NodesSnapshot
 from managers.report.cluster_status import build_elo_status, build_node_rows, gate_thresholds, next_promotable_net
+from managers.runtime.unschedulable_reasons import (
+    DISK_PRESSURE,
+    unschedulable_condition,
+)
 from managers.state.records.learners import NetStatus
 from tests.support.builders.cluster_state import GAME_OF_THREE, A, B, C
 from tests.support.builders.settings import build_settings
@@ -29,6 +33,6 @@ def test_an_even_result_among_three_players_is_a_third():
 
 
 def test_a_node_knows_its_own_versions_and_gives_a_reason_code_only_while_it_applies():
-    seen = NodesSnapshot(unfit={"b": "full"}, unfit_reasons=dict.fromkeys("ab", "DiskPressure"))
+    seen = NodesSnapshot(unfit={"b": unschedulable_condition(DISK_PRESSURE, "full")})
     rows = build_node_rows(make_state(make_member(), make_member("b")), "a", {}, OWN_VERSIONS, seen)
     assert [(row.versions, row.unfit_reason) for row in rows] == [(OWN_VERSIONS, ""), (None, "DiskPressure")]

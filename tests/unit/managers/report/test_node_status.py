@@ -30,6 +30,9 @@ from managers.report.status_records import (
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.health import compute_health
 from managers.runtime.service import ServiceState, ServiceStatus
+from managers.runtime.unschedulable_reasons import (
+    unschedulable_condition,
+)
 from managers.state.commands import Fail, HaltAll, InitClusterId, Join, ReportSelfplayCount, ResumeAll, TakeRole
 from managers.state.ports import JobUsage
 from managers.state.printable_line import LINE_MAX, one_line
@@ -316,7 +319,10 @@ def test_a_service_that_is_not_critical_degrades_and_no_more():
 
 
 def test_health_names_nodes_in_trouble_with_the_reason_and_this_node_is_well_all_the_same():
-    unfit = {"c": "its clock is wrong: set it", "a": "disk: full"}
+    unfit = {
+        "c": unschedulable_condition("", "its clock is wrong: set it"),
+        "a": unschedulable_condition("", "disk: full"),
+    }
     found = compute_health(
         [], "", halted=False, nodes=describe_unhealthy_nodes({"b": "silent for 31 s", "c": "silent for 40 s"}, unfit)
     )

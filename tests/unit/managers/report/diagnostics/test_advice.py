@@ -4,7 +4,7 @@ import pytest
 
 from managers.deciders.learning.limits import CANDIDATES_STUCK
 from managers.files.records import MissingShards
-from managers.report.diagnostics.advice import ADVICE_MAX, build_advice
+from managers.report.diagnostics.advice import ADVICE_MAX, MachineAnalysis, build_advice
 from managers.report.diagnostics.advice_records import AdviceRow
 from managers.report.diagnostics.problems import PLATEAU_REMEDY, RENTAL_ENDED, RENTAL_STARTING, SEE_JOBS, SEE_MACHINES
 from managers.report.status_lists import FindingRow, WaitReasonRow
@@ -119,7 +119,10 @@ def test_one_machine_is_named_with_its_reason():
 
 
 def test_what_an_owner_wants_is_no_trouble():
-    peers = node_row("b", unfit="paused for its owner until 18:00"), node_row("c", alive=False, draining=True)
+    peers = (
+        node_row("b", unfit="paused for its owner until 18:00", unfit_reason="Paused"),
+        node_row("c", alive=False, draining=True),
+    )
     assert build_advice_rows(status(game_status(hours=1), peers=peers)) == ()
 
 
@@ -282,11 +285,10 @@ def test_lost_games_of_one_configuration_weigh_by_its_part_of_the_cluster():
 
 @pytest.mark.parametrize(("games_per_h", "ids"), [(70, ["machines down", "slow"]), (30, ["slow", "machines down"])])
 def test_a_slow_machine_is_ranked_by_the_share_of_games_that_it_loses(games_per_h, ids):
-    slow = node_row("c", expected_per_h=100, games_per_h=games_per_h, causes=[{"kind": "heat", "text": "hot"}])
+    slow = reported_condition("NODE_SLOW", node="c", value=100 - games_per_h)
+    machines = MachineAnalysis((node_row("c", expected_per_h=100),), (slow,))
     cluster = status(conditions=(reported_condition("NODE_DOWN", node="b"),), alive_peer_count=1)
-    assert [row.id for row in build_advice_rows(cluster, [slow])] == ids
-    for changes in ({"alive": False}, {"unfit": "full"}, {"draining": True}):
-        assert build_advice_rows(status(), [slow.model_copy(update=changes)]) == ()
+    assert [row.id for row in build_advice_rows(cluster, machines)] == ids
 
 
 @pytest.mark.parametrize(("paused", "hints"), [(False, 1), (True, 0)])

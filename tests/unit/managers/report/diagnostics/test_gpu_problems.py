@@ -2,8 +2,9 @@
 
 import pytest
 
-from managers.cluster.hardware_reports import GpuReport, MachineCondition, MachineReport, NodeGpus
+from managers.cluster.hardware_reports import GpuReport, MachineReport, NodeGpus
 from managers.report.diagnostics.gpu_problems import IDLE_S, describe_gpu, find_gpu_conditions
+from managers.runtime.condition import Condition
 from managers.state.commands import Drain
 from tests.support.builders.cluster_state import START, A, StateBuilder, selfplay, training
 from tests.unit.managers.deciders.snapshots import make_helper, make_job, make_member, make_run, make_state
@@ -86,11 +87,11 @@ def test_a_draining_node_may_idle_and_a_job_that_is_astray_is_told_at_once(clust
 
 
 def test_what_a_node_has_noticed_of_its_gpus_is_passed_on(cluster: StateBuilder):
-    lacks = (
-        MachineCondition(kind="heat", text="hot"),
-        MachineCondition(kind="gpu", text="the driver was upgraded; restart"),
+    conditions = (
+        Condition(type="Overheating", message="hot"),
+        Condition(type="GpuDegraded", message="the driver was upgraded; restart"),
     )
-    rows = find_gpu_conditions(cluster.state, cluster.now, {}, {"a": MachineReport(lacks=lacks)})
+    rows = find_gpu_conditions(cluster.state, cluster.now, {}, {"a": MachineReport(conditions=conditions)})
     assert [it.message for it in rows] == ["a: the driver was upgraded; restart"]
 
 

@@ -129,11 +129,11 @@ def test_a_start_or_an_election_raises_no_alarm_about_a_failing_node(uptime_s, f
 
 
 @pytest.mark.parametrize(
-    ("unfit", "for_s", "severity"),
-    [("409 not_leader", 2, "info"), ("409 not_leader", 30, "warning"), ("disk: full", 2, "warning")],
+    ("reason", "for_s", "severity"),
+    [("", 2, "info"), ("", 30, "warning"), ("DiskPressure", 2, "warning")],
 )
-def test_a_heartbeat_that_fails_during_an_election_raises_no_alarm(unfit, for_s, severity):
-    snapshot = status(self=status().self.model_copy(update={"unfit": unfit}))
+def test_a_heartbeat_that_fails_during_an_election_raises_no_alarm(reason, for_s, severity):
+    snapshot = status(self=status().self.model_copy(update={"unfit": "why", "unfit_reason": reason}))
     (condition,) = (row for row in derive_conditions(snapshot) if row.type is ConditionType.NODE_UNSCHEDULABLE)
     assert escalate_severity(condition.model_copy(update={"since": snapshot.at - for_s}), snapshot).severity == severity
 

@@ -6,22 +6,29 @@ from managers.cluster.game_rates import NodeThroughput
 from managers.cluster.hardware_reports import (
     OWN_VERSIONS,
     GpuReport,
-    MachineCondition,
     MachineReport,
     NodeVersions,
 )
 from managers.cluster.heartbeat_table import DUPLICATE_NODE, NodeReport, NodesSnapshot
 from managers.deciders.decision import wait_condition
 from managers.report.cluster_status import build_node_rows
-from managers.report.diagnostics.advice import slow_node_conditions
+from managers.report.diagnostics.advice import MachineAnalysis
 from managers.report.diagnostics.slowdowns import (
     SlowdownInputs,
-    add_slowdown_causes,
+    analyze_machines,
     expected_games_per_h,
     summarize_gpu_models,
 )
 from managers.report.status_records import NodeRow
 from managers.runtime.condition import Condition
+from managers.runtime.unschedulable_reasons import (
+    DISK_PRESSURE,
+    MEMORY_PRESSURE,
+    PAUSED,
+    PREEMPTED,
+    RULES_DIFFER,
+    unschedulable_condition,
+)
 from managers.state.commands import Assign, Drain, Enqueue, HaltAll, Join, MarkJobStarted
 from tests.support.builders.cluster_state import GAME, START, selfplay, single_node, training
 from tests.support.builders.statuses import build_advice_rows, node_row, status
@@ -62,7 +69,7 @@ class Fleet:
         fence = self.loop.do(Assign(job=job, node=node, session=1)).seq
         self.loop.do(MarkJobStarted(job=job, fence=fence))
 
-    def rows(self) -> dict[str, NodeRow]:
+    def analyze(self) -> MachineAnalysis:
         state = self.loop.state
         plain = NodeReport(session=1, versions=OWN_VERSIONS)
         reports = {
@@ -72,18 +79,18 @@ class Fleet:
         outputs = {node: NodeThroughput(rate) for node, rate in self.rates.items()}
         seen = NodesSnapshot(reports=reports, outputs=outputs, **self.seen)  # type: ignore[arg-type]
         place = SlowdownInputs(state, seen, self.loop.now + LATER_S, self.waits)
-        found = add_slowdown_causes(build_node_rows(state, "here", self.silent, OWN_VERSIONS, seen), place)
-        return {row.node_id: row for row in found}
+        return analyze_machines(build_node_rows(state, "here", self.silent, OWN_VERSIONS, seen), place)
+
+    def rows(self) -> dict[str, NodeRow]:
+        return {row.node_id: row for row in self.analyze().rows}
 
     def cause(self, node: str) -> tuple[str, str]:
         (cause,) = self.rows()[node].causes
         return cause.kind, cause.text
 
 
-def lacking(kind: str, text: str, for_s: float = 5.0) -> MachineReport:
-    return MachineReport(
-        processor="EPYC", cores=64, lacks=(MachineCondition(kind=kind, text=text, value=91, for_s=for_s),)
-    )
+def lacking(condition_type: str, text: str) -> MachineReport:
+    return MachineReport(processor="EPYC", cores=64, conditions=(Condition(type=condition_type, message=text),))
 
 
 def test_alike_machines_show_what_each_should_play():
@@ -97,31 +104,34 @@ def test_alike_machines_show_what_each_should_play():
 
 def test_slow_machines_are_named_with_what_they_cost():
     fleet = Fleet(a=8, b=8, c=8, d=8)
-    assert [*slow_node_conditions([*fleet.rows().values()])] == []
-    fleet.machines["a"] = lacking("heat", "91 °C for 2 hours: it slows itself down")
-    fleet.machines["b"] = lacking("heat", "90 °C")
+    assert fleet.analyze().slow == ()
+    fleet.machines["a"] = lacking("Overheating", "91 °C for 2 hours: it slows itself down")
+    fleet.machines["b"] = lacking("Overheating", "90 °C")
     fleet.rates |= {"a": 300.0}
-    (line,) = build_advice_rows(status(), [*fleet.rows().values()])
+    (line,) = build_advice_rows(status(), fleet.analyze())
     assert (line.cost, line.node) == ("500 games per hour", "a"), "b is hot, but as fast as others"
     assert (line.text, line.why) == ("a is slower than it should be.", "91 °C for 2 hours: it slows itself down.")
     fleet.rates |= {"b": 500.0}
-    (line,) = build_advice_rows(status(), [*fleet.rows().values()])
+    (line,) = build_advice_rows(status(), fleet.analyze())
     assert line.text == "Two machines are slower than they should be."
     assert line.why == "a: 91 °C for 2 hours: it slows itself down; b: 90 °C."
+    fleet.silent = {"a": "silent"}
+    fleet.seen = {"unfit": {"b": unschedulable_condition(DISK_PRESSURE, "full")}}
+    assert fleet.analyze().slow == (), "machines that get no jobs are not slow"
 
 
 def test_a_machine_that_something_holds_back_is_no_measure_for_the_others():
     fleet = Fleet(a=8, b=8)
     fleet.rates["a"] = 100.0
-    fleet.machines["a"] = lacking("heat", "GPU 0 is 91 °C hot")
+    fleet.machines["a"] = lacking("Overheating", "GPU 0 is 91 °C hot")
     assert fleet.rows()["a"].expected_per_h == 800
-    fleet.machines["b"] = lacking("heat", "GPU 0 is 92 °C hot")
+    fleet.machines["b"] = lacking("Overheating", "GPU 0 is 92 °C hot")
     assert fleet.rows()["a"].expected_per_h is None, "nobody shows it any more"
 
 
 def test_a_disk_that_will_be_full_later_is_named_and_costs_nothing_yet():
     fleet = Fleet(a=8, b=8)
-    fleet.machines["b"] = lacking("disk", "no room for jobs in 7 h")
+    fleet.machines["b"] = lacking("DiskFilling", "no room for jobs in 7 h")
     rows = fleet.rows()
     assert ([it.kind for it in rows["b"].causes], rows["a"].expected_per_h) == (["disk"], 800)
 
@@ -160,7 +170,12 @@ def test_a_silent_machine_says_what_it_does_when_it_is_asked_and_can_be_removed(
 
 def test_a_paused_machine_should_play_nothing_and_can_be_resumed():
     fleet = Fleet(a=8, b=8, c=8)
-    fleet.seen = {"unfit": {"a": "paused for its owner until 18:00", "b": "its machine is being taken away"}}
+    fleet.seen = {
+        "unfit": {
+            "a": unschedulable_condition(PAUSED, "paused for its owner until 18:00"),
+            "b": unschedulable_condition(PREEMPTED, "reclaimed"),
+        }
+    }
     rows = fleet.rows()
     assert [rows[node].expected_per_h for node in "ab"] == [0, 0]
     (paused,) = rows["a"].causes
@@ -173,22 +188,22 @@ def test_what_a_machine_notices_itself_is_passed_on_with_its_beginning():
     fleet = Fleet(a=8)
     fleet.machines["a"] = MachineReport(
         cores=64,
-        lacks=(
-            MachineCondition(kind="quota", text="stopped", value=0.3, for_s=60.0),
-            MachineCondition(kind="moon", text="full"),
+        conditions=(
+            Condition(type="CpuThrottled", message="stopped", value=0.3, since=START + 30),
+            Condition(type="NodeIdle", reason="Halted", message="only the leader may say this"),
         ),
     )
+    fleet.reports = {"a": {"clock_ahead_s": 30.0}}
     (cause,) = fleet.rows()["a"].causes
     assert (cause.kind, cause.text, cause.value) == ("quota", "stopped", 0.3)
-    assert cause.since == fleet.loop.now + LATER_S - 60
+    assert cause.since == START
 
 
-@pytest.mark.parametrize("kind", ["disk", "memory"])
-def test_an_older_node_says_only_why_it_takes_no_jobs(kind: str):
+@pytest.mark.parametrize(("reason", "kind"), [(DISK_PRESSURE, "disk"), (MEMORY_PRESSURE, "memory")])
+def test_the_reason_why_a_machine_takes_no_jobs_is_a_cause(reason: str, kind: str):
     fleet = Fleet(a=8)
-    del fleet.machines["a"]
-    fleet.seen = {"unfit": {"a": f"{kind}: 1.0 GB free"}}
-    assert fleet.cause("a") == (kind, f"{kind}: 1.0 GB free")
+    fleet.seen = {"unfit": {"a": unschedulable_condition(reason, "1.0 GB free")}}
+    assert fleet.cause("a") == (kind, "1.0 GB free")
 
 
 def test_a_wrong_clock_is_proven_by_how_far_it_is_off():
@@ -209,7 +224,7 @@ def test_two_nodes_on_one_machine_are_twins_only_where_they_offer_more_than_it_h
     fleet.silent = {}
     fleet.machines |= {node: MachineReport(cores=104, boot_id="x") for node in "abc"}
     assert fleet.rows()["a"].causes == ()
-    fleet.seen = {"unfit": {"a": DUPLICATE_NODE.summary}}
+    fleet.seen = {"unfit": {"a": DUPLICATE_NODE}}
     assert fleet.cause("a") == ("twin", DUPLICATE_NODE.summary)
 
 
@@ -228,7 +243,7 @@ def test_other_rules_are_a_matter_of_the_version():
     fleet.reports = {
         "a": {"versions": NodeVersions(ringrift="0", protocol=OWN_VERSIONS.protocol, rules="f" * 64, python="3")}
     }
-    fleet.seen = {"unfit": {"a": "plays by other rules (ffff): update it"}}
+    fleet.seen = {"unfit": {"a": unschedulable_condition(RULES_DIFFER, "plays by other rules (ffff)", "update it")}}
     assert fleet.cause("a") == ("version", "plays by other rules (ffff): update it")
 
 
@@ -262,7 +277,7 @@ def analyze_node(*records, **fields):
     report = NodeReport(session=1, versions=OWN_VERSIONS, machine=MachineReport(cores=4))
     state = make_state(make_member(), make_member("b"), make_member("coordinator", 0), *records)
     inputs = SlowdownInputs(state, NodesSnapshot(reports=dict.fromkeys("ab", report)), START)
-    return add_slowdown_causes([node_row("a", **fields), node_row("b")], inputs)[0]
+    return analyze_machines([node_row("a", **fields), node_row("b")], inputs).rows[0]
 
 
 @pytest.mark.parametrize(
@@ -299,4 +314,4 @@ def test_a_machine_is_compared_with_the_full_speed_of_working_machines_of_its_ha
         *(node_row(name, hardware="cpu", games_per_h=10) for name in "xy"),
     ]
     shares = {row.node_id: 1.0 for row in rows} | {"half": 0.5}
-    assert expected_games_per_h(rows, shares)["new"] == 1000
+    assert expected_games_per_h(rows, shares, hindered=())["new"] == 1000

@@ -6,8 +6,9 @@ import json
 import pytest
 
 from managers.cluster.game_rates import NodeThroughput
-from managers.cluster.hardware_reports import OWN_VERSIONS, MachineCondition, MachineReport
+from managers.cluster.hardware_reports import OWN_VERSIONS, MachineReport
 from managers.cluster.heartbeat_table import NodeReport, NodesSnapshot
+from managers.runtime.condition import Condition
 from managers.state.commands import Drain, Join, TakeRole
 from managers.state.records.members import LEADER
 from p2p.api.public.nodes import NodeRowCache, NodesQuery, build_nodes_page, mark_caller_row
@@ -16,7 +17,7 @@ from tests.support.builders.cluster_state import NODE, single_node
 from tests.support.builders.statuses import node_row
 from tests.support.nodes.fake_facade import Client, FakeFacade, build_server_parts, run_with_client
 
-HOT = MachineReport(lacks=(MachineCondition(kind="heat", text="91 °C", value=91),))
+HOT = MachineReport(conditions=(Condition(type="Overheating", message="91 °C", value=91),))
 
 
 def door_of(*nodes: str, leader: str = "") -> FakeFacade:
@@ -103,7 +104,7 @@ def test_the_leader_says_self_of_the_node_that_asks():
     door = door_of("a", "b")
 
     async def run() -> None:
-        rows = await NodeRowCache(door, lambda: 1000.0).get_rows()
+        rows, _ = await NodeRowCache(door, lambda: 1000.0).get_analysis()
         assert [row.node_id for row in mark_caller_row(rows, "b") if row.self] == ["b"]
         assert [row.node_id for row in mark_caller_row(rows, NODE) if row.self] == [NODE]
 
@@ -115,14 +116,14 @@ def test_the_rows_are_made_once_a_second_but_at_once_when_a_member_changes():
     table = NodeRowCache(door, lambda: now[0])
 
     async def run() -> None:
-        first = await table.get_rows()
+        first = await table.get_analysis()
         door.loop.start_selfplay()
-        assert await table.get_rows() is first
+        assert await table.get_analysis() is first
         door.loop.do(Drain(node="a"))
-        second = await table.get_rows()
-        assert [row.draining for row in second] == [False, True]
+        second = await table.get_analysis()
+        assert [row.draining for row in second.rows] == [False, True]
         now[0] += 1.0
-        assert await table.get_rows() is not second
+        assert await table.get_analysis() is not second
 
     asyncio.run(run())
 

@@ -7,9 +7,9 @@ import pytest
 from aiohttp import web
 
 from managers.rental.ledger import Ledger
-from managers.report.diagnostics.advice import build_advice
+from managers.report.diagnostics.advice import MachineAnalysis, build_advice
 from managers.report.diagnostics.advice_records import Advice
-from managers.report.status_records import DaemonRow, NodeRow, NodeStatus
+from managers.report.status_records import DaemonRow, NodeStatus
 from managers.state.commands import HaltAll
 from p2p.api.public import status as advice_api
 from p2p.api.public.status import advice_handlers, merge_advice, status_handlers
@@ -51,8 +51,8 @@ def asked(by_leader: Callable[[Handler], Handler]) -> object:
     """What a node answers."""
     door, found = FakeFacade(), []
 
-    async def machines() -> tuple[NodeRow, ...]:
-        return ()
+    async def machines() -> MachineAnalysis:
+        return MachineAnalysis()
 
     async def use(client: Client) -> None:
         answer = await client.get("/advice")
@@ -104,7 +104,7 @@ class RefreshingNode(FakeLeader):
         self.content = self.status.model_dump_json().encode()
 
     async def list_no_rows(self):
-        return ()
+        return MachineAnalysis()
 
 
 @pytest.mark.parametrize("path", ["/status", "/advice"])

@@ -53,12 +53,17 @@ class WatchedNode:
         self.router = EventRouter("a", str(self.store.writes), self.clock)
         self.conditions = ConditionRegistry(self.clock)
         self.unfit_nodes = {}
+        self.unschedulable = {}
         self.silent_s = {}
         self.lines = []
         self.peers = ()
         gossip = SimpleNamespace(member_observations=dict, connected_peers=lambda: self.peers, is_cut_off=False)
         self.membership = SimpleNamespace(
-            gossip=gossip, sightings=HeartbeatTable(), silent_nodes_s=lambda *_: self.silent_s, stall_adjusted_now=float
+            gossip=gossip,
+            sightings=HeartbeatTable(),
+            silent_nodes_s=lambda *_: self.silent_s,
+            stall_adjusted_now=float,
+            unschedulable_nodes=lambda *_: self.unschedulable,
         )
         voters = SimpleNamespace(cluster_write_problem="", unresponsive_voters=(), current_voters=())
         link = SimpleNamespace(calls=None, basics=SimpleNamespace(store=self.store, is_guest=is_guest))
@@ -118,9 +123,9 @@ async def test_halts_information_and_reported_outages_get_no_terminal_line(chang
 async def test_an_absence_is_planned_only_if_the_node_was_still_paused_and_guests_report_none(is_guest, reasons):
     async with WatchedNode(is_guest=is_guest).running() as node:
         for paused in ("bc", "b"):
-            node.unfit_nodes = dict.fromkeys(paused, unschedulable_condition(PAUSED, "").message)
+            node.unschedulable = dict.fromkeys(paused, unschedulable_condition(PAUSED, "paused"))
             await asyncio.sleep(1)
-        node.unfit_nodes = {}
+        node.unschedulable = {}
         node.silent_s = {"b": 60, "c": 60}
         await asyncio.sleep(SETTLE_S)
     assert {condition.node: condition.reason for condition in node.conditions.refresh()} == reasons

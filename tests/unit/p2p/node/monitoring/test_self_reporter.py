@@ -28,7 +28,7 @@ def test_files_and_health_travel_by_gossip_and_the_machine_by_heartbeat(tmp_path
     assert about.manifest.hex() == ROOT
     assert about.health is not MemberHealth.OK
     assert report == pipeline.node.report.model_copy(update={"round_trip_s": 0.5, "clock_ahead_s": -1.0})
-    assert report.resources.unfit == FULL.unfit
+    assert report.resources.unfit == FULL.pressure.summary
 
 
 class ReportingNode(StateBuilder):
