@@ -19,7 +19,6 @@ FINDING_KINDS = {
     ConditionType.NET_UNAVAILABLE: "net",
     ConditionType.SETTINGS_UNUSABLE: "unusable_settings",
     ConditionType.GAMES_UNVERIFIED: "audit",
-    ConditionType.PATH_MTU_TOO_SMALL: "mtu",
     ConditionType.SETTINGS_CONFLICT: "settings_conflict",
     ConditionType.STATE_NOT_REPLICATED: "copies",
     ConditionType.VOTERS_PREEMPTIBLE: "spot",

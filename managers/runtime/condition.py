@@ -90,7 +90,6 @@ class ConditionType(StrEnum):
     NETWORK_DEGRADED = "NetworkDegraded"
     NODE_UNREACHABLE = "NodeUnreachable"
     NODE_ISOLATED = "NodeIsolated"
-    PATH_MTU_TOO_SMALL = "PathMtuTooSmall"
     PEER_MISCONFIGURED = "PeerMisconfigured"
     LEADER_UNREACHABLE = "LeaderUnreachable"
 

@@ -113,8 +113,10 @@ function Verdict({ report, variant }) {
 
 function ExperimentDetails({ report }) {
   const { variants, trials } = report;
-  const variantsWithWarning = variants.filter((variant) => (variant.diverged || variant.base_warning)
-    && !report.summary.includes(variant.text));
+  // The summary of a verdict already quotes the winner, or the only variant.
+  const hasVerdict = ['finished', 'failed'].includes(report.status) && trials.length > 0;
+  const isQuoted = (variant) => hasVerdict && (variants.length === 1 || variant.number === report.winner);
+  const variantsWithWarning = variants.filter((variant) => (variant.diverged || variant.base_warning) && !isQuoted(variant));
   return html`<div class="experiment">
     <div><p>${report.summary}</p>
       ${variantsWithWarning.map((variant) => html`<p key=${variant.number} class="s">${variant.text}</p>`)}</div>

@@ -14,9 +14,9 @@ from pydantic import ValidationError
 
 from managers.log.disk import LOCK
 from managers.report.diagnostics.gpu_problems import describe_gpu
-from managers.report.status_lists import FINDING_KINDS
+from managers.report.diagnostics.problems import own_conditions
 from managers.report.status_records import NodeStatus
-from managers.runtime.condition import ConditionType
+from managers.runtime.condition import ConditionType, join_clauses
 from p2p.auth.expiry_warnings import check_certificate_expiry
 from p2p.auth.private_files import can_remove_group_access, is_exposed_to_others
 from p2p.auth.secret_reloader import SecretReloader
@@ -79,20 +79,15 @@ def probe_running_node(folder: Path) -> tuple[RunningNodeFacts, float | None]:
             "reasons": tuple(reasons),
             "cluster": str(status.get("cluster_id") or ""),
             "waits": str(status.get("waits_for") or ""),
-            "settings_conflicts": {
-                str(finding.get("text")): str(finding.get("advice"))
-                for finding in _list_or_empty(status.get("findings"))
-                if isinstance(finding, dict) and finding.get("what") == FINDING_KINDS[ConditionType.SETTINGS_CONFLICT]
-            },
-            **extract_gpu_facts(status),
+            **extract_status_facts(status),
         }
     )
     ahead_s = status.get("clock_apart_s")
     return facts, float(ahead_s) if isinstance(ahead_s, int | float) else None
 
 
-def extract_gpu_facts(status: Mapping[str, object]) -> Mapping[str, object]:
-    """Return the GPU fields of RunningNodeFacts from a status, or nothing if this version cannot parse it."""
+def extract_status_facts(status: Mapping[str, object]) -> Mapping[str, object]:
+    """Return the GPUs and conditions of RunningNodeFacts. A node that is still joining reports neither."""
     try:
         node_status = NodeStatus.model_validate(status)
     except ValidationError:
@@ -101,9 +96,12 @@ def extract_gpu_facts(status: Mapping[str, object]) -> Mapping[str, object]:
         node_status.node_id: node_status.self.gpus,
         **{peer.node_id: peer.gpu_devices for peer in node_status.peers},
     }
+    conflicts = own_conditions(node_status, ConditionType.SETTINGS_CONFLICT)
+    gpu_conditions = own_conditions(node_status, ConditionType.GPU_DEGRADED)
     return {
         "gpus": {node: tuple(map(describe_gpu, gpus)) for node, gpus in devices.items() if gpus},
-        "gpu_conditions": tuple(finding.text for finding in node_status.findings if finding.what == "gpu"),
+        "gpu_conditions": tuple(condition.message for condition in gpu_conditions),
+        "settings_conflicts": {found.message: join_clauses(found.detail, found.remedy) for found in conflicts},
     }
 
 

@@ -41,11 +41,15 @@ def add_outage(body, path):
     content, now = body.model_dump(mode="json", by_alias=True), time.time()
     if path == "/events" and content["next"] == "0":
         common = {"type": "CONDITION_RAISED", "timestamp": now}
-        texts = {f"gpu-{number}": "is down" for number in "123"} | {"gpu-4": "was stopped"}
+        reasons = {f"gpu-{number}": "Unreachable" for number in "123"} | {"gpu-4": "Planned"}
         content["events"] = [
             common
-            | {"event_id": node, "text": f"{node} {text}.", "payload": {"condition": "NodeDown", "node_id": node}}
-            for node, text in texts.items()
+            | {
+                "event_id": node,
+                "text": f"{node} is down.",
+                "payload": {"condition": "NodeDown", "reason": reason, "node_id": node},
+            }
+            for node, reason in reasons.items()
         ]
     elif path == "/status":
         content["recent"] = [{"at": now, "event": "champion_rolled_back", "weight": "trouble", "text": "back to v1"}]

@@ -44,7 +44,7 @@ class StatusRenderFunctions[StatusT]:
 def render_plans(status: NodeStatus) -> RenderableType:
     """Render the plan of each game that is being trained."""
     plans = [Group(Text(game.game, "bold"), render_section("", list(game.plan))) for game in status.games if game.plan]
-    return Group(*plans) if plans else Text("The node reports no plan: it trains no game, or its release is too old.")
+    return Group(*plans) if plans else Text("The node reports no plan: it trains no game.")
 
 
 def render_status_body(status: NodeStatus) -> RenderableType:

@@ -85,6 +85,7 @@ class CallError(RingriftError):
     def __init__(self, node: str, message: str, codes: frozenset[str] = frozenset()) -> None:
         super().__init__(f"{node}: {message}")
         self.node = node
+        self.reason = message
         self.codes = codes
 
 
@@ -296,8 +297,7 @@ class SignedClient:
         node = call.node
         call_timeout = asyncio.timeout(call.timeout_s)
         if not self._breaker.can_execute(node):
-            reason = self._breaker.reason(node).removeprefix(f"{node}: ")
-            text = f"it failed to respond several times and is temporarily skipped ({reason})"
+            text = f"it failed to respond several times and is temporarily skipped ({self._breaker.reason(node)})"
             raise UnreachableError(node, text, self._error_codes.get(node, frozenset()))
 
         try:
@@ -310,7 +310,7 @@ class SignedClient:
             raise CallTimeoutError(node, f"no complete response within {call.timeout_s:g} s") from None
         except (UnreachableError, CallTimeoutError) as error:
             if self._is_breaker_failure(error):
-                self._breaker.record_failure(node, str(error))
+                self._breaker.record_failure(node, error.reason)
             _put_lru(self._error_codes, node, error.codes)
             raise
         except CallError:  # the node has responded, so it is reachable

@@ -4,7 +4,6 @@ from managers.report.diagnostics.advice import NO_MACHINES, MachineAnalysis, lis
 from managers.report.diagnostics.advice_records import AdviceRow
 from managers.report.diagnostics.problems import derive_conditions
 from managers.report.node_status import StatusInputs, build_node_status
-from managers.report.status_lists import CANONICAL, FINDING_KINDS
 from managers.report.status_records import ChampionStatus, GameStatus, NodeRow, NodeStatus
 from managers.runtime.condition import Condition, ConditionType, dedupe_conditions
 from managers.runtime.unschedulable_reasons import INSUFFICIENT_MEMORY
@@ -71,24 +70,8 @@ def with_conditions(status: NodeStatus) -> NodeStatus:
         for row in status.waits
         if row.is_trouble
     ]
-    conditions = dedupe_conditions((*(status.conditions or list_findings(status)), *derive_conditions(status, stuck)))
+    conditions = dedupe_conditions((*status.conditions, *derive_conditions(status, stuck)))
     return status.model_copy(update={"conditions": tuple(conditions)})
-
-
-def list_findings(status: NodeStatus):
-    """The conditions from which a node would have made its `findings`."""
-    types = {kind: condition_type for condition_type, kind in FINDING_KINDS.items()}
-    for index, row in enumerate(status.findings):
-        is_net_file = row.what in CANONICAL
-        yield Condition(
-            type=ConditionType.CHAMPION_NOT_INSTALLED if is_net_file else types[row.what],
-            reason=row.what.title() if is_net_file else "",
-            message=row.text,
-            remedy=row.advice,
-            node=status.node_id if is_net_file else row.node,
-            game=row.game,
-            subject=str(index),
-        )
 
 
 def build_advice_rows(status: NodeStatus, machines: MachineAnalysis = NO_MACHINES) -> tuple[AdviceRow, ...]:

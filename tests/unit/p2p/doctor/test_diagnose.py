@@ -6,8 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.report.status_lists import FINDING_KINDS
-from managers.runtime.condition import ConditionType
+from managers.runtime.condition import Condition, ConditionType
 from p2p.doctor import diagnose, machine_probe, node_probes
 from p2p.doctor.facts import (
     DataFolderFacts,
@@ -19,10 +18,11 @@ from p2p.doctor.facts import (
     SettingsFacts,
 )
 from tests.support.builders.settings import build_settings
+from tests.support.builders.statuses import PLAIN
 
 NO_PORTS = {"port": 0, "metrics_port": 0, "health_port": 0}
 TOKEN = "the-token-of-this-test"
-CONFLICT = {"what": FINDING_KINDS[ConditionType.SETTINGS_CONFLICT], "text": "seeds differ", "advice": "remove it"}
+CONFLICT = Condition(type=ConditionType.SETTINGS_CONFLICT, message="seeds differ", remedy="remove it")
 
 
 class ExaminedNode:
@@ -65,14 +65,12 @@ def node(tmp_path, monkeypatch):
     return node
 
 
-def test_a_running_node_is_examined_with_its_own_settings_and_findings(node):
-    findings = [CONFLICT, {"what": "other"}, "not an object"]
-    node.responses["/status"] = {
-        "node_id": "a",
-        "cluster_id": "c",
-        "clock_apart_s": 3,
-        "findings": findings,
-    }
+def test_a_running_node_is_examined_with_its_own_settings_and_conditions(node):
+    conditions = (CONFLICT, Condition(type=ConditionType.HALTED, message="halted"))
+    status = PLAIN.model_copy(
+        update={"node_id": "a", "cluster_id": "c", "clock_apart_s": 3.0, "conditions": conditions}
+    )
+    node.responses["/status"] = status.model_dump(mode="json")
     facts, messages = node.examine()
     assert facts.running == RunningNodeFacts(
         pid=os.getpid(),

@@ -52,7 +52,7 @@ from p2p.doctor.machine_probe import (
 from p2p.doctor.node_checks import check_state_log
 from p2p.doctor.node_probes import (
     adopt_running_node_settings,
-    extract_gpu_facts,
+    extract_status_facts,
     is_folder_locked,
     probe_host_and_tls,
     probe_ports,
@@ -236,13 +236,13 @@ def test_a_node_that_does_not_say_where_it_listens_is_in_trouble(tmp_path: Path)
 def test_what_gpus_do_is_read_from_the_status_of_the_node():
     devices = GpuSnapshot((Gpu(0, "H100", "GPU-0", 80 * 10**9, 20 * 10**9, 37.0), Gpu(1, "MIG 1g")))
     found = build_node_status(sight(single_node(), resources=ResourceSnapshot(1, 2, 3, 4, 0.0, 0, 0, gpus=devices)))
-    told = extract_gpu_facts(json.loads(found.model_dump_json()))
+    told = extract_status_facts(json.loads(found.model_dump_json()))
     words = (
         "GPU 0 H100: 37 % busy, 60.0 of 80.0 GB in use, no job",
         "GPU 1 MIG 1g: load unknown, memory unknown, no job",
     )
-    assert told == {"gpus": {found.node_id: words}, "gpu_conditions": ()}
-    assert extract_gpu_facts({"form": "of another version"}) == {}
+    assert told == {"gpus": {found.node_id: words}, "gpu_conditions": (), "settings_conflicts": {}}
+    assert extract_status_facts({"waits_for": "for peers"}) == {}
 
 
 def test_ports_are_free_taken_or_ours(tmp_path: Path):

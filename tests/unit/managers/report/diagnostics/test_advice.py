@@ -7,7 +7,7 @@ from managers.files.records import MissingShards
 from managers.report.diagnostics.advice import ADVICE_MAX, MachineAnalysis, build_advice
 from managers.report.diagnostics.advice_records import AdviceRow
 from managers.report.diagnostics.problems import PLATEAU_REMEDY, RENTAL_ENDED, RENTAL_STARTING, SEE_JOBS, SEE_MACHINES
-from managers.report.status_lists import FindingRow, WaitReasonRow
+from managers.report.status_lists import WaitReasonRow
 from managers.report.status_records import DaemonRow, NodeStatus
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.health import Health
@@ -47,14 +47,12 @@ def everything() -> NodeStatus:
         health=Health(status="ok", degraded=("SYNC is failed: boom", "only gpu-1 has the state: start a node")),
         daemons={"SYNC": daemon(), "A": daemon("running")},
         waits=(WaitReasonRow(game=GAME, what="training", why="failed 3 times in a row (boom)", is_trouble=True),),
-        findings=(
-            FindingRow(game=GAME, what="missing", text="this node does not have the champion's net"),
-            FindingRow(
-                what="gpu", node="d", text="GPU 0 of d idles while training-1 waits; ringrift-p2p jobs says why"
-            ),
-            FindingRow(what="member", node="guest.12345678", text="what it handed in failed verification"),
-            FindingRow(game=GAME, what="net", text="its newest net is only on machines that are not responding"),
-            FindingRow(what="copies", text="only gpu-1 has the state", advice="start a node"),
+        conditions=(
+            reported_condition("CHAMPION_NOT_INSTALLED", reason="Missing", game=GAME, node="gpu-1"),
+            reported_condition("GPU_DEGRADED", node="d"),
+            reported_condition("RESULTS_REJECTED", node="guest.12345678"),
+            reported_condition("NET_UNAVAILABLE", game=GAME),
+            reported_condition("STATE_NOT_REPLICATED", message="only gpu-1 has the state", remedy="start a node"),
         ),
         missing=(MissingShards(game=GAME, nodes=("b",), shards=2, games=4, rows=40),),
     )
@@ -69,9 +67,11 @@ def test_a_cluster_that_works_gets_no_advice():
     assert (found.advice, found.more, found.at) == ((), 0, NOW)
 
 
-def test_a_finding_is_shown_in_the_words_of_whoever_has_found_it():
-    found = FindingRow(what="copies", text="only gpu-1 has the state", advice="start a node on another machine")
-    line = only(status(findings=(found,)))
+def test_a_condition_is_shown_in_the_words_of_whoever_has_found_it():
+    found = reported_condition(
+        "STATE_NOT_REPLICATED", message="only gpu-1 has the state", remedy="start a node on another machine"
+    )
+    line = only(status(conditions=(found,)))
     assert (line.text, line.why) == ("Only gpu-1 has the state.", "Start a node on another machine.")
 
 
@@ -203,8 +203,14 @@ def test_lost_games_are_counted_against_all():
 
 def test_a_trouble_keeps_its_id_while_its_words_change():
     def ids(text: str) -> list[str]:
-        found = FindingRow(game=GAME, what="damaged", text=f"it will be reinstalled in {text}")
-        return [it.id for it in build_advice_rows(status(game_status(hours=1), findings=(found,)))]
+        found = reported_condition(
+            "CHAMPION_NOT_INSTALLED",
+            reason="Damaged",
+            game=GAME,
+            node="gpu-1",
+            message=f"it will be reinstalled in {text}",
+        )
+        return [it.id for it in build_advice_rows(status(game_status(hours=1), conditions=(found,)))]
 
     assert ids("800 s") == ids("799 s") == [f"canonical {GAME} gpu-1"]
 
