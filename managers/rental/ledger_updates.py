@@ -24,7 +24,7 @@ from managers.rental.ledger import (
     Tunnel,
 )
 from managers.rental.plan_edits import apply_plan_at_start
-from managers.rental.provider import SSH_PORT, ListedMachine, MachineOffer, MachineStatus
+from managers.rental.provider import CORES_PER_GPU, SSH_PORT, ListedMachine, MachineOffer, MachineStatus
 from managers.rental.traffic_costs import FREE, TrafficCostMeter
 from managers.rental.typed_replace import replace
 from managers.state.printable_line import one_line
@@ -283,9 +283,12 @@ def host_key(provider: str, host: str) -> str:
 
 
 def machine_type(offer: MachineOffer) -> str:
-    """Name the kind of an offered machine. Its cores are rounded down to a power of two."""
+    """Name the kind of an offered machine. Its cores, rounded down to a power of two, count if they limit it."""
     cores = 1 << max(0, offer.cores.bit_length() - 1)
-    return f"{offer.gpus}x {offer.gpu}, {cores} cores" if offer.gpus else f"{cores} cores"
+    if not offer.gpus:
+        return f"{cores} cores"
+    gpus = f"{offer.gpus}x {offer.gpu}"
+    return f"{gpus}, {cores} cores" if offer.cores < CORES_PER_GPU * offer.gpus else gpus
 
 
 def _mark_listed(rental: Rental, machine: ListedMachine, at: float) -> Rental:

@@ -7,16 +7,21 @@ import asyncio
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from math import inf
+
+from pydantic import Field
 
 from managers.audit.schedule import OWN_DUTY
 from managers.audit.time_budget import DUTY
+from managers.deciders.learning.growth import DRAWS_TO_REACH, next_size
 from managers.deciders.learning.traffic_budgets import LEADER_BYTES_S, PLAYER_BYTES_S
+from managers.machine.gpu_rates import selfplay_samples_per_s, training_draws_per_s
 from managers.rental.auto_scaling import AutoScaler
 from managers.rental.cost_report import CostReport, JoinRoute
 from managers.rental.gain_tracking import FIRST_MACHINES, MACHINES_PER_GAME, begin_tracking, describe_spending_rule
 from managers.rental.ledger import AccountStatus, Ledger, RentalPhase
 from managers.rental.limits import shutdown_reserve_s
-from managers.rental.offer_ranking import FULL_GPU_CORES, MatchedOffer
+from managers.rental.offer_ranking import MatchedOffer
 from managers.rental.provider import CORES_PER_GPU, MachineOffer, Provider, ProviderError
 from managers.rental.traffic_costs import FREE, TrafficPrice
 from managers.report.learning.durations import scale_cost_to_board_size
@@ -28,6 +33,7 @@ from p2p.rental.offers import explain_no_offers, fetch_offers
 from p2p.rental.providers import runpod, vast
 from p2p.rental.providers.provider_factory import open_provider_client
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
+from ringrift_core.training.stages import TRAINED
 from ringrift_core.units import GB, HOUR_S, MINUTE_S
 
 OFFERS_S = 20.0  # timeout for reading the offers of one entry of the plan
@@ -44,8 +50,7 @@ AUDITORS_MIN = 3  # with fewer machines, the owner audits too
 MBIT_BYTES = 125_000
 # What the first result takes. Costs are seconds on square8, and the power of the number of cells with which they grow.
 INSTALL_S = 600.0
-FIRST_RUN_CORE_COST = (1800.0, 1.0)  # the selfplay for one training run with a bundled net, on one core
-FIRST_TEST_COST = (1200.0, 2.0)  # that run, its gauntlet and its rating
+FIRST_TEST_COST = (1200.0, 2.0)  # the first run, its gauntlet and its rating
 
 
 class LeaderLoadEstimate(StateRecord):
@@ -79,7 +84,9 @@ class CostForecast(StateRecord):
     join_route: JoinRoute | None = None  # null: not known
     first_machines: tuple[str, ...] = ()  # the kinds of the machines that run until a gain; without that rule, of all
     first_dollars_per_hour: float = 0.0  # their price with traffic
-    first_cores: int = 0
+    first_speed: float = 0.0  # their assumed speed together, relative to one RTX 4090
+    speed: float = 0.0  # the same for all machines
+    samples: dict[str, int] = Field(default_factory=dict)  # what `dollars` buy for each game, at assumed GPU speeds
     first_result_hours: float | None = None  # a rough estimate of the time until the first net is tested and rated
 
 
@@ -144,8 +151,8 @@ def _rented_as_offers(settings: RentalSettings, costs: CostReport) -> Iterator[M
         requests = [request for request in settings.machines if request.provider == machine.provider]
         if requests and machine.phase in {RentalPhase.STARTING, RentalPhase.JOINED}:
             choice = _placeholder_max_price_offer(max(requests, key=lambda request: request.max_dollars_per_hour))
-            cores = max(1, 2 * FULL_GPU_CORES * choice.offer.gpus)  # unknown; with too few, offers would displace it
-            offer = replace(choice.offer, cores=cores, dollars_per_hour=machine.dollars_per_hour, is_pool=False)
+            gpu = machine.kind.partition("x ")[2].partition(",")[0] or choice.offer.gpu
+            offer = replace(choice.offer, gpu=gpu, dollars_per_hour=machine.dollars_per_hour, is_pool=False)
             yield replace(choice, offer=offer)
 
 
@@ -207,16 +214,44 @@ def build_forecast(
         spending_rule="" if ledger.gains is None else describe_spending_rule(remaining, first_rate),
         first_machines=tuple(f"{_describe_hardware(choice.offer)} at {choice.offer.provider}" for choice in first),
         first_dollars_per_hour=first_rate,
-        first_cores=sum(choice.useful_cores for choice in first),
+        first_speed=sum(choice.speed for choice in first),
+        speed=sum(choice.speed for choice in selected),
     )
 
 
-def estimate_first_result_hours(games: Sequence[str], cores: int) -> float | None:
-    """Estimate when the cheapest game has its first verdict, if all games share the cores of the first machines."""
-    if not games or not cores:
+def estimate_samples(sizes: Mapping[str, str], forecast: CostForecast) -> dict[str, int]:
+    """Estimate the samples of each game, if all get equal time. `sizes` has the sizes of their nets now."""
+    if not sizes or not forecast.hours:
+        return {}
+    machine_speed = forecast.speed / forecast.machines
+    machines = forecast.machines / len(sizes)
+    seconds = max(0.0, forecast.hours * HOUR_S - INSTALL_S)
+    return {game: _count_samples(game, size, machines, seconds * machine_speed) for game, size in sizes.items()}
+
+
+def _count_samples(game: str, size: str, machines: float, seconds: float) -> int:
+    """Count the samples that machines with one RTX 4090 each play and train on, while the net grows by the recipe."""
+    samples = 0.0
+    while seconds > 0:
+        training_s = TRAINED.passes / training_draws_per_s(game, size)
+        # One machine trains a game at a time. If that one cannot keep up, the others make fewer, deeper samples.
+        sample_s = max(training_s, (training_s + 1 / selfplay_samples_per_s(game, size)) / machines)
+        larger_size = next_size(game, size)
+        draws = inf if larger_size is None else DRAWS_TO_REACH[larger_size] - DRAWS_TO_REACH.get(size, 0)
+        stage_s = min(seconds, sample_s * draws / TRAINED.passes)
+        samples += stage_s / sample_s
+        seconds -= stage_s
+        size = larger_size or size
+    return round(samples)
+
+
+def estimate_first_result_hours(sizes: Mapping[str, str], speed: float) -> float | None:
+    """Estimate when the cheapest game has its first verdict, if all games share the first machines."""
+    if not sizes or not speed:
         return None
-    selfplay_s = min(scale_cost_to_board_size(game, FIRST_RUN_CORE_COST) for game in games) * len(games) / cores
-    test_s = min(scale_cost_to_board_size(game, FIRST_TEST_COST) for game in games)
+    samples_per_s = max(selfplay_samples_per_s(game, size) for game, size in sizes.items()) * speed / len(sizes)
+    selfplay_s = TRAINED.run_samples_min / samples_per_s
+    test_s = min(scale_cost_to_board_size(game, FIRST_TEST_COST) for game in sizes)
     return (INSTALL_S + selfplay_s + test_s) / HOUR_S
 
 

@@ -56,11 +56,11 @@ def rank_by_price(_ledger: Ledger, choices: Iterable[MatchedOffer]) -> list[Matc
     return sorted(choices, key=lambda choice: choice.price_with_traffic)
 
 
-def measure_work_per_dollar(night: NightResult) -> float:
-    """Return the minutes for which selfplay has kept a rented GPU busy, per dollar of the bill."""
+def measure_samples_per_dollar(night: NightResult) -> float:
+    """Return the samples that rented machines have written, per dollar of the bill."""
     sim = night.fleet.sim
-    busy_s = sum(node.selfplay_gpu_s for node in sim.nodes.values() if node is not sim.owner)
-    return busy_s / 60 / night.fleet.bill()
+    rented = (node for node in sim.nodes.values() if node is not sim.owner)
+    return sum(shard.rows for node in rented for shard in node.written) / night.fleet.bill()
 
 
 def list_work_figures(night: NightResult) -> Iterator[Figure]:
@@ -71,7 +71,7 @@ def list_work_figures(night: NightResult) -> Iterator[Figure]:
     selfplay_s = sum(node.selfplay_gpu_s for node in rented)
     training_s = sum(node.training_gpu_s for node in rented)
     rented_s = sum(machine.ended_at - machine.made_at for machine in night.fleet.market.every.values())
-    yield Figure("selfplay per dollar, minutes of a busy GPU", measure_work_per_dollar(night))
+    yield Figure("samples per dollar, millions", measure_samples_per_dollar(night) / 1e6)
     yield Figure("GPUs busy with selfplay and training, %", 100 * (selfplay_s + training_s) / rented_s)
     yield Figure(
         "positions evaluated per dollar, millions", sum(node.selfplay_positions for node in rented) / 1e6 / bill

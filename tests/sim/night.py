@@ -46,6 +46,7 @@ FIXED_PLAN_CORES = 17  # listed per GPU, of which 16 are granted
 LISTED_CORES = (4, 6, 8, 12, 16, 24, 32)  # per GPU, each equally likely
 GPU_DOLLARS_PER_HOUR = (0.28, 0.44)
 CORE_DOLLARS_PER_HOUR = 0.004
+OLDER_GPU, OLDER_PRICE_SHARE = "RTX 3090", 0.8
 SPARE_HOSTS = 100  # beyond the plan's machines
 BUDGET_FACTOR = 1.05  # of the machines' price for the whole night, so the money runs out shortly before its end
 OWNER_CORES, OWNER_MBIT, OWNER_FREE_BYTES = 4, (50, 20), 50 * GB
@@ -78,6 +79,7 @@ class Scenario:
     diloco: bool = False
     curve: str = "endless"
     budget: float = 0.0  # if set, `rent --budget` chooses the plan, and the games start from the bundled nets
+    older_share: float = 0.0  # of the hosts, which have an older GPU for a little less
 
 
 @dataclass(slots=True)
@@ -157,7 +159,13 @@ def _draw_hosts(scenario: Scenario, count: int) -> Iterator[Host]:
         if scenario.budget:
             cores = gpus * rng.choice(LISTED_CORES)
             price = gpus * rng.uniform(*GPU_DOLLARS_PER_HOUR) + cores * CORE_DOLLARS_PER_HOUR
-        yield Host(f"h{number}", price, price, gpus=gpus, cores=cores, hardware=hardware, traffic_price=CENT_PER_GB)
+        gpu = "RTX 4090"
+        if number < scenario.older_share * count:
+            gpu = OLDER_GPU
+            price *= OLDER_PRICE_SHARE
+        yield Host(
+            f"h{number}", price, price, gpu=gpu, gpus=gpus, cores=cores, hardware=hardware, traffic_price=CENT_PER_GB
+        )
 
 
 def simulate(scenario: Scenario, stop_s: float = inf) -> NightResult:
@@ -220,7 +228,7 @@ def main() -> int:
     for flag in ("--diloco", "--faults", "--details", "--all"):
         parser.add_argument(flag, action="store_true")
     parser.add_argument("--no-depth-limit", action="store_true", help="keep renting however deep the searches get")
-    parser.set_defaults(budget=0.0)
+    parser.set_defaults(budget=0.0, older_share=0.0)
     options, missed = parser.parse_args(), 0
     if options.no_depth_limit:
         useful_machines.SIMS_USEFUL = sys.maxsize

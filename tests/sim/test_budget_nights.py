@@ -2,7 +2,7 @@
 
 from managers.rental import auto_scaling
 from managers.rental.ledger import RentalEndCause
-from tests.sim.budget_nights import list_gain_figures, measure_work_per_dollar, rank_by_price, run_night
+from tests.sim.budget_nights import list_gain_figures, measure_samples_per_dollar, rank_by_price, run_night
 from tests.sim.cluster.fake_node import FakeNode
 from tests.sim.night import Scenario, simulate
 
@@ -18,11 +18,11 @@ def test_a_night_without_gains_tries_a_larger_net_on_two_machines_and_ends():
     assert all(figure.is_met for figure in list_gain_figures(night))
 
 
-def test_hosts_that_are_chosen_by_their_cores_do_more_work_per_dollar_than_the_cheapest(monkeypatch):
-    first_half_hour = Scenario(machines=0, hours=0.5, seed=2, budget=50)  # the cheapest hosts have four cores
-    by_cores = measure_work_per_dollar(simulate(first_half_hour))
+def test_hosts_that_are_chosen_by_their_gpus_play_more_samples_per_dollar_than_the_cheapest(monkeypatch):
+    first_half_hour = Scenario(machines=0, hours=0.5, seed=2, budget=50, older_share=0.5)
+    ranked = measure_samples_per_dollar(simulate(first_half_hour))
     monkeypatch.setattr(auto_scaling, "rank_offers", rank_by_price)
-    assert by_cores > 1.5 * measure_work_per_dollar(simulate(first_half_hour))
+    assert ranked > 1.1 * measure_samples_per_dollar(simulate(first_half_hour))
 
 
 def test_a_fleet_grows_with_gains_and_is_released_when_training_begins_to_crash(monkeypatch):

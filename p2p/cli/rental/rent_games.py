@@ -4,11 +4,11 @@ With --budget, a cluster in which nobody has chosen games or trained a net gets 
 replace no value that somebody has set.
 """
 
-from collections.abc import Container, Mapping
-from dataclasses import dataclass, replace
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
 from typing import Any
 
-from managers.deciders.learning.game_samples import GameSamples, count_bundled_samples, count_samples
+from managers.deciders.learning.game_samples import BUNDLED_SIZE, GameSamples, count_bundled_samples, count_samples
 from managers.deciders.settings_changes import settings_patch_for_restart
 from managers.machine.node_folder import NodeFolder
 from managers.report.learning.plan_text import describe_plan
@@ -33,6 +33,7 @@ class PredictedGames:
     active: tuple[str, ...]
     from_scratch: tuple[str, ...] = ()  # those that have no net, and do not start from the bundled one
     first_plan: tuple[str, ...] = ()  # the plan of the first active game, as lines
+    start_sizes: Mapping[str, str] = field(default_factory=dict)  # of each active game's net, or of the bundled one
 
 
 # ---- no node is running ----
@@ -74,8 +75,8 @@ def predict_games_at_start(loaded: LoadedSettings, state: ClusterState, folder: 
         else:
             previous = find_previous_values(last_start, state, node, values, is_founder=not folder.group.exists())
         values = {**state.settings.values, **settings_patch_for_restart(state, node, previous, values).values}
-    games_with_net = {game for game, learner in state.learners.items() if learner.current}
-    games = _predict_games(values, games_with_net)
+    sizes = {game: count_samples(state, game).size for game, learner in state.learners.items() if learner.current}
+    games = _predict_games(values, sizes)
     return _add_first_plan(games, values, count_samples(state, games.active[0])) if games.active else games
 
 
@@ -115,7 +116,7 @@ def apply_budget_profile(target: NodeTarget, change: ConfigChangeRequest | None)
 def predict_games_at_node(values: Mapping[str, object], status: Mapping[str, Any]) -> PredictedGames:
     """Predict the games of a running cluster that will have these settings, by dotted key."""
     rows = {row["game"]: row for row in status["games"] if row.get("current")}
-    games = _predict_games(values, rows)
+    games = _predict_games(values, {game: row.get("size") for game, row in rows.items()})
     if not games.active:
         return games
     if games.active[0] in rows:
@@ -158,9 +159,11 @@ def _add_first_plan(games: PredictedGames, values: Mapping[str, Any], samples: G
     return replace(games, first_plan=describe_plan(samples, settings))
 
 
-def _predict_games(values: Mapping[str, Any], games_with_net: Container[str]) -> PredictedGames:
+def _predict_games(values: Mapping[str, Any], sizes: Mapping[str, str | None]) -> PredictedGames:
+    """`sizes` has the games that have a net, each with the size of that net if it is known."""
     values = {**settings_patch.effective_values({}), **values}
     active = tuple(game for game in values["games"] if game not in values["paused_games"])
+    games = PredictedGames(active, start_sizes={game: sizes.get(game) or BUNDLED_SIZE for game in active})
     if values["selfplay.bootstrap"] == "expert":
-        return PredictedGames(active)
-    return PredictedGames(active, tuple(game for game in active if game not in games_with_net))
+        return games
+    return replace(games, from_scratch=tuple(game for game in active if game not in sizes))

@@ -32,7 +32,7 @@ from p2p.cli.unapplied_settings import fetch_node_settings, warn_unapplied
 from p2p.membership.addresses.advertised import advertised_addresses
 from p2p.membership.join.bootstrap import list_voter_contacts
 from p2p.membership.repair.stored_state import read_stopped_node_state
-from p2p.rental.cost_forecast import OFFERS_S, estimate_first_result_hours, forecast_at_live_prices
+from p2p.rental.cost_forecast import OFFERS_S, estimate_first_result_hours, estimate_samples, forecast_at_live_prices
 from p2p.rental.network.cluster_access import (
     NO_SOURCE,
     choose_join_route,
@@ -101,7 +101,8 @@ def print_preview(preview: RentPreview, *, dry_run: bool, as_json: bool) -> None
     }
     findings["other_machines"] = tuple(other_machines)
     findings["learning_plan"] = games.first_plan if dry_run else ()
-    findings["first_result_hours"] = estimate_first_result_hours(games.active, forecast.first_cores)
+    findings["first_result_hours"] = estimate_first_result_hours(games.start_sizes, forecast.first_speed)
+    findings["samples"] = estimate_samples(games.start_sizes, forecast)
     findings["join_route"] = preview.costs.join_route
     forecast = forecast.model_copy(update=findings)
     if dry_run and as_json:

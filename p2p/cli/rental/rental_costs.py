@@ -1,7 +1,7 @@
 """Renders the costs of rented machines for a terminal."""
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from math import ceil
 from textwrap import TextWrapper
@@ -114,7 +114,7 @@ def format_forecast(forecast: "CostForecast", width: int = 80) -> list[str]:
 
 
 def _describe_rental(forecast: "CostForecast") -> Iterator[tuple[str, str]]:
-    """Yield the labels and texts for the machines, their cost, the first result, the end and the owner's load."""
+    """Yield the labels and texts for the machines, their cost, the first result, the end, the samples and the load."""
     kinds = Counter(forecast.first_machines)
     machines = ", ".join(f"{count} with {kind}" for kind, count in kinds.items())
     cost = f"{forecast.first_dollars_per_hour:.2f} dollars per hour with traffic"
@@ -131,12 +131,26 @@ def _describe_rental(forecast: "CostForecast") -> Iterator[tuple[str, str]]:
     if forecast.first_result_hours is not None:
         yield "result", f"the first is expected in roughly {forecast.first_result_hours:.1f} hours"
     yield "ends", _describe_end(forecast)
+    if forecast.samples:
+        yield "samples", _describe_samples(forecast.samples)
     owner = forecast.owner
     load = (
         f"up to {owner.cores:.1f} cores besides its own jobs, {owner.download_mbit_per_s:.1f} Mbit/s down "
         f"({owner.download_gb_per_hour:.1f} GB per hour) and {owner.upload_mbit_per_s:.1f} Mbit/s up"
     )
     yield "your node", load
+
+
+def _describe_samples(samples: Mapping[str, int]) -> str:
+    """List the samples by board. The games of one board differ only if their nets have different sizes."""
+    by_board = dict[str, set[float]]()
+    for game, count in samples.items():
+        by_board.setdefault(game.partition("_")[0], set()).add(float(f"{count / 1e6:.2g}"))
+    parts = []
+    for board, millions in by_board.items():
+        amount = f"{min(millions):g} to {max(millions):g}" if len(millions) > 1 else f"{min(millions):g}"
+        parts.append(f"{amount} on {board}")
+    return f"the whole budget buys each game about this many million, at assumed GPU speeds: {', '.join(parts)}"
 
 
 def _describe_end(forecast: "CostForecast") -> str:

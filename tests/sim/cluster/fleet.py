@@ -193,7 +193,7 @@ class SimulatedFleet:
     def _install(self, machine: RentedMachine) -> FakeNode:
         host, hardware, name = machine.host, machine.host.hardware, machine_node_name(machine.order.name)
         cores = max(1, int(GRANTED_CORE_SHARE * host.cores))
-        speeds = GpuMachines(host.gpus / cores, SLOTS, cores_per_gpu=cores / host.gpus)
+        speeds = GpuMachines(host.gpus / cores, SLOTS, host.gpu, cores_per_gpu=cores / host.gpus)
         link, volume = (
             InternetLink.from_mbit(hardware.download_mbit, hardware.upload_mbit),
             DiskSpace(machine.order.disk_gb * GB),

@@ -2,32 +2,26 @@
 
 from dataclasses import dataclass, field
 from functools import cache
-from itertools import count
-from math import inf, perm
+from math import inf
 from typing import NamedTuple
 
 import numpy as np
 
+from managers.machine import gpu_rates
 from managers.state.records.tasks import SelfplayTask, Task, TrainingTask
 from ringrift_core.jobs.spec import resolve_playout_cap
 from ringrift_core.nn.net_cost import inference_multiplications
 from ringrift_core.selfplay.concurrency import GAME_S, GAMES_MIN
-from tests.fake_gpu import cost_model
+from ringrift_core.training.stages import TRAINED
 from tests.sim.cluster.hidden_strengths import HiddenStrengths
 from tests.sim.cluster.learning_curves import CURVES, CurveStrengths, LearningCurve
 
 POSITIONS_PER_SIM = 756 / 16 / 60  # the share of simulations that evaluate a position, measured on hex8_2p
 DECISIONS = {"hex8": 60, "square8": 36, "square19": 234, "hexagonal": 381}  # measured with `expert` and two players
 LENGTH_BY_PLAYERS = {2: 1.0, 3: 1.25, 4: 1.5}  # measured for four players on the small boards
-# CPU time per position of search 2, relative to search 1, measured without the time of the net (expert-v3).
-SEARCH_2_COSTS = {"hex8": 2.3, "square8": 3.3, "hexagonal": 1.7, "square19": 2.0}
 MATCH_SEARCH = 2
-FULL_BATCH = 1024
-FULL_PERCENT = 95.0  # the load at which a GPU counts as full
-SELFPLAY_MIN = 3  # searching cores that share a GPU, at least
 CPU_POSITIONS_PER_S, CPU_SAMPLES_PER_S = 4_400, 2_500  # with the smallest net
 CPU_SEARCH_COST = 0.3  # in evaluations by the smallest net
-SAMPLE_CPU_S = 16e-6  # in which a rank prepares a sample on its own thread
 JOB_S = {"training": (60.0, 180.0), "gauntlet": (40.0, 200.0), "canary": (15.0, 45.0), "rating": (30.0, 60.0)}
 
 
@@ -38,17 +32,9 @@ class Workload(NamedTuple):
     size: str
     search: int = 1
 
-    @property
-    def board(self) -> str:
-        return self.game.partition("_")[0]
-
-    @property
-    def search_s(self) -> float:
-        """The time that a core spends on the search for each evaluated position."""
-        return (SEARCH_2_COSTS[self.board] if self.search == 2 else 1) * cost_model.SEARCH_S[self.board]
-
     def positions_per_game(self, sims: float) -> float:
-        return decisions_per_game(self.game) * POSITIONS_PER_SIM * max(1.0, sims)
+        per_sim = gpu_rates.evaluations_per_sample(self.game) / TRAINED.sims if self.search == 2 else POSITIONS_PER_SIM
+        return decisions_per_game(self.game) * per_sim * max(1.0, sims)
 
 
 class UniformMachines:
@@ -121,41 +107,39 @@ class CpuMachines(UniformMachines):
 
 @dataclass(frozen=True)
 class GpuMachines(CpuMachines):
-    """Machines with the GPU of tests/fake_gpu/cost_model.py."""
+    """Machines with the rates of managers/machine/gpu_rates.py, most of which are assumed."""
 
     gpus_per_core: float  # a few simulated cores may stand for many real ones
-    slots: int = 0  # games that a process plays at a time, at most; 0: games take no time
+    slots: int = 0  # games that a GPU plays at a time, at most; 0: games take no time
     model: str = "NVIDIA GeForce RTX 4090"
-    cores_per_gpu: float = inf  # selfplay searches on them, so too few leave the GPU idle
+    cores_per_gpu: float = inf  # too few leave the GPU idle
 
     def position_s(self, work: Workload) -> float:
-        return cost_model.batch_s(self.model, work.board, work.size, FULL_BATCH) / FULL_BATCH
+        samples_per_s = gpu_rates.selfplay_samples_per_s(work.game, work.size) * gpu_rates.gpu_speed(self.model)
+        return 1 / (samples_per_s * gpu_rates.evaluations_per_sample(work.game))
 
     def games_per_s(self, sims: float, work: Workload) -> float:
-        load = _gpu_load(self.model, work, self._count_processes(work))
+        load = min(1.0, self.cores_per_gpu / gpu_rates.GPU_CORES.value)
         return self.gpus_per_core * load * super().games_per_s(sims, work)
 
     def games_in_play(self, sims: float, work: Workload) -> float:
-        processes = self.gpus_per_core * self._count_processes(work)
-        return processes * min(self.slots, max(GAMES_MIN, GAME_S * self.games_per_s(sims, work) / processes))
+        games_in_time = GAME_S * self.games_per_s(sims, work) / self.gpus_per_core
+        return self.gpus_per_core * min(self.slots, max(GAMES_MIN, games_in_time))
 
     def gpu_s_per_game(self, sims: float, work: Workload) -> float:
         return work.positions_per_game(sims) * self.position_s(work)
 
     def step_s(self, work: Workload, samples: float) -> float:
-        return max(cost_model.step_s(self.model, work.board, work.size, samples), samples * SAMPLE_CPU_S)
+        draws_per_s = gpu_rates.training_draws_per_s(work.game, work.size) * gpu_rates.gpu_speed(self.model)
+        return max(gpu_rates.SHORTEST_STEP.value, samples / draws_per_s)
 
     def match_s(self, games: int, work: Workload, sims: int) -> float:
         """The GPU time of a match between two nets."""
         return games * self.gpu_s_per_game(sims, work)
 
     def match_share(self, work: Workload) -> float:
-        """The share of a GPU that a match gets. It alternates between its core and a GPU that selfplay also uses."""
-        gpu_s = self.position_s(work)
-        return gpu_s / (work.search_s + (1 + SELFPLAY_MIN) * gpu_s)
-
-    def _count_processes(self, work: Workload) -> int:
-        return int(min(_processes(self.model, work), max(1, self.cores_per_gpu)))
+        """The share of a GPU that a match gets, which one core feeds."""
+        return self.position_s(work) / (self.position_s(work) + CPU_SEARCH_COST / CPU_POSITIONS_PER_S)
 
 
 @cache
@@ -176,19 +160,6 @@ def _cpu_cost(work: Workload) -> float:
     """The CPU time of a position, relative to the smallest net on hex8_2p."""
     net_cost = inference_multiplications(work.game, work.size) / inference_multiplications("hex8_2p", "nano")
     return (CPU_SEARCH_COST + net_cost) / (CPU_SEARCH_COST + 1)
-
-
-@cache
-def _gpu_load(model: str, work: Workload, processes: int) -> float:
-    """The share of the time in which a GPU is busy, by the queueing model of `cost_model.time_shares`."""
-    load = cost_model.batch_s(model, work.board, work.size, FULL_BATCH) / FULL_BATCH / work.search_s
-    return 1 - 1 / sum(perm(processes, waiting) * load**waiting for waiting in range(processes + 1))
-
-
-@cache
-def _processes(model: str, work: Workload) -> int:
-    """The searching cores that fill a GPU."""
-    return next(number for number in count(SELFPLAY_MIN) if 100 * _gpu_load(model, work, number) >= FULL_PERCENT)
 
 
 def mean_sims(task: SelfplayTask) -> float:

@@ -245,6 +245,8 @@ def test_the_preview_fits_a_small_terminal_and_leads_with_what_happens_first(ren
     assert max(map(len, lines)) <= 80
     assert lines[0].startswith("machines:  2 with RTX 4090 at vast; up to ")
     assert [line.partition(":")[0] for line in lines[1:4]] == ["cost", "result", "ends"]
+    assert "at assumed GPU speeds: " in " ".join(result.stdout.split())
+    assert len(read_forecast(rent).samples) == 12
 
 
 def test_a_dry_run_has_the_plan_for_the_bundled_net_in_json(rent):

@@ -134,9 +134,9 @@ def test_offers_with_most_work_for_their_money_come_first():
     assert [
         choice.offer.host for choice in rank_offers(it.ledger, [MatchedOffer(WISH, one) for one in (fast, slow, new)])
     ] == [
-        "slow",
         "new",
         "fast",
+        "slow",
     ]
 
 

@@ -209,7 +209,8 @@ def test_failures_of_a_host_add_up_until_they_are_a_day_old():
 
 
 def test_machines_with_similar_cores_are_of_one_kind():
-    assert machine_type(replace(build_offer(), cores=24)) == "1x RTX 4090, 16 cores"
+    assert machine_type(replace(build_offer(), cores=24)) == "1x RTX 4090"
+    assert machine_type(replace(build_offer(), cores=3)) == "1x RTX 4090, 2 cores"
 
 
 def test_a_working_machine_that_reappears_is_not_charged_twice_and_an_adopted_one_keeps_its_age():

@@ -4,11 +4,12 @@ from dataclasses import replace
 
 import pytest
 
+from managers.machine.gpu_rates import evaluation_work
 from managers.rental.cluster_view import ClusterView, RentedNodeActivity
 from managers.rental.ledger import MachineTypeStats
 from managers.rental.ledger_updates import machine_type
 from managers.rental.machine_health import update_rental_phases
-from managers.rental.offer_ranking import MatchedOffer, evaluation_work, rank_offers, record_work
+from managers.rental.offer_ranking import MatchedOffer, rank_offers, record_work
 from managers.rental.traffic_costs import TrafficPrice
 from managers.rental.view_builder import RenterObservations, build_cluster_view
 from managers.state.commands import ReportSelfplayCount
@@ -72,16 +73,18 @@ def build_choice(price, cores, **fields):
 @pytest.mark.parametrize(
     ("better", "worse"),
     [
-        (build_choice(0.5, 16), build_choice(0.25, 4)),
-        (build_choice(0.2, 8), build_choice(0.5, 16)),
-        (build_choice(0.4, 12), build_choice(0.41, 64)),  # further cores would be idle
-        (build_choice(0.4, 12), build_choice(0.15, 4)),  # only three of the four are usable
-        (build_choice(0.15, 4, provider="runpod"), build_choice(0.4, 12)),
-        (build_choice(0.7, 24, gpus=2), build_choice(0.5, 12, gpus=2)),
+        (build_choice(0.25, 4), build_choice(0.26, 64)),  # further cores would be idle
+        (build_choice(0.4, 4), build_choice(0.25, 2)),  # one usable core cannot keep up with the GPU
+        (build_choice(0.4, 8), build_choice(0.3, 32, gpu="RTX_3090")),
+        (build_choice(0.2, 8, gpu="NVIDIA GeForce RTX3090"), build_choice(0.4, 8)),
+        (build_choice(0.5, 8, gpu="RTX 5090"), build_choice(0.4, 8)),
+        (build_choice(0.7, 8, gpus=2), build_choice(0.4, 8)),
+        (build_choice(0.4, 8), build_choice(0.3, 8, gpu="unknown")),
+        (build_choice(0.4, 8), build_choice(0.3, 64, gpus=0)),
         (build_choice(0.3, 64, gpus=0), build_choice(0.2, 16, gpus=0)),
     ],
 )
-def test_unmeasured_offers_are_ranked_by_the_cores_that_their_gpus_need_per_dollar(better, worse):
+def test_unmeasured_offers_are_ranked_by_their_expected_samples_per_dollar(better, worse):
     assert rank_offers(build_ledger(), [worse, better]) == [better, worse]
 
 

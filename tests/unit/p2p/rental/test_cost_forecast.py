@@ -123,6 +123,24 @@ def test_the_forecast_follows_the_spending_rule_and_prints_it(follow_gains, budg
     assert ("after 10 hours and 10.00 dollars if no game gains" in lines[2]) == follow_gains
 
 
+def estimate_samples(budget, sizes, machines=2):
+    settings = RentalSettings(
+        machines=(WISH,), max_nodes=machines, max_dollars_per_hour=99, budget_dollars=budget, follow_gains=False
+    )
+    forecast = cost_forecast.build_forecast(settings, len(sizes), [MatchedOffer(WISH, build_offer(is_pool=True))])
+    return cost_forecast.estimate_samples(sizes, forecast)
+
+
+def test_a_budget_buys_fewer_samples_on_large_boards_with_large_nets_and_beyond_what_one_trainer_reads():
+    small = estimate_samples(50, {"square8_2p": "nano", "square19_2p": "nano"})
+    assert small["square8_2p"] > 2 * small["square19_2p"] > 0
+    one_game = estimate_samples(50, {"square8_2p": "nano"})["square8_2p"]
+    assert small["square8_2p"] < one_game < 2 * small["square8_2p"]  # the net grows, and then plays more slowly
+    assert estimate_samples(50, {"square8_2p": "base"})["square8_2p"] < one_game
+    assert estimate_samples(50, {"square8_2p": "nano"}, machines=20)["square8_2p"] < one_game
+    assert estimate_samples(0, {"square8_2p": "nano"}) == {}
+
+
 def test_traffic_and_the_installation_shorten_a_rental():
     settings = RentalSettings(machines=(WISH,), max_nodes=1, budget_dollars=10)
     price = TrafficPrice(download=0.05)
