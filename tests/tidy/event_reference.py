@@ -9,10 +9,8 @@ from tests.tidy import ROOT
 HEAD = """\
 # Events
 
-Generated from the event classes by `python -m tests.tidy.event_reference`. How events are delivered:
-[runtime](../design/runtime.md).
-
-Every event has these fields:
+Generated from the event classes by `python -m tests.tidy.event_reference`. The
+[runtime](../design/runtime.md#events) delivers them. Every event has these fields:
 
 | field | meaning |
 |---|---|
@@ -24,7 +22,7 @@ Every event has these fields:
 | `event_id` | `seq.index`, the same on every node; without a transition `node/life/number` |
 
 As JSON an event has `type`, `timestamp`, `source`, `event_id`, `seq` and `payload`. Unknown values are left out of the
-payload.
+payload. An event that is always about one game has `board_type` and `num_players` beside its `config_key`.
 
 Your own event types need no registration: use `custom.YOUR_EVENT`, in Python also `DataEventType.YOUR_EVENT`. Their
 payload is any JSON object of up to 4 KiB and 8 levels.
@@ -133,6 +131,7 @@ FIELDS = {
     "work_id": "the job's id",
     "work_type": "kind of job, such as `selfplay`",
 }
+PARTS_OF_CONFIG_KEY = ("board_type", "num_players")
 KINDS = {"integer": "integer", "number": "number", "string": "text", "boolean": "true or false", "object": "object"}
 
 
@@ -155,12 +154,15 @@ def event_reference() -> str:
     for name, kind in EVENTS.items():
         fields = fields_of(kind)
         used |= {field: type_of(schema) for field, schema in fields.items()}
-        payload = ", ".join(f"`{field}`{'' if kind.model_fields[field].is_required() else '?'}" for field in fields)
+        listed = [field for field in fields if field not in PARTS_OF_CONFIG_KEY]
+        payload = ", ".join(f"`{field}`{'' if kind.model_fields[field].is_required() else '?'}" for field in listed)
         lines.append(f"| `{name}` | {' '.join((kind.__doc__ or '').split())} | {payload} |")
     lines += ["", "## Aliases", "", "| alias | event |", "|---|---|"]
     lines += [f"| `{name}` | `{of}` |" for name, of in DataEventType.__members__.items() if name != of.value]
-    lines += ["", "## Fields", "", "| field | type | meaning |", "|---|---|---|"]
-    lines += [f"| `{field}` | {used[field]} | {FIELDS[field]} |" for field in sorted(used)]
+    lines += ["", "## Fields"]
+    for type_name in KINDS.values():
+        fields = sorted(field for field in used if used[field] == type_name)
+        lines += ["", f"### {type_name.capitalize()}", "", *(f"* `{field}`: {FIELDS[field]}" for field in fields)]
     return HEAD + "\n".join(lines) + "\n"
 
 

@@ -1,16 +1,19 @@
 """docs/reference/http.md, generated from the table of routes: `python -m tests.tidy.http_reference` writes it."""
 
-from collections.abc import Iterator, Mapping
-from typing import Any
+import json
+import re
+from collections.abc import Iterator
 
 from pydantic import BaseModel
 
 from managers.events.records import EventRow
+from managers.rental.ledger import Ledger
 from managers.report.diagnostics.advice_records import AdviceRow, Headline, RemedyButton
 from managers.report.learning.records import EloRow, GateMatchup, NetAncestor
 from managers.report.status_lists import SlowdownCause
-from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow
+from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow, NodeStatus
 from managers.runtime.condition import Condition
+from p2p.api.peer.routes import PEER_ROUTES
 from p2p.api.route_spec import Route
 from p2p.api.routes import ROUTES
 from p2p.api.schemas.responses import OpenApiResponse
@@ -24,95 +27,57 @@ PAGE = ROOT / "docs" / "reference" / "http.md"
 HEAD = """\
 # HTTP
 
-Generated from the route table (`p2p/api/routes.py`) by `python -m tests.tidy.http_reference`. A node serves the same
-table as OpenAPI at `/openapi.json`.
+Generated from the route table by `python -m tests.tidy.http_reference`. A node's `/openapi.json` also has the type of
+every field, and the messages between nodes.
 
-| where a node listens | routes |
-|---|---|
-| `node.port` (8770) | all |
-| the Unix socket in its data folder | all, as admin |
-| `node.metrics_port` (9090), `node.health_port` (8780) | those marked with * |
+All routes are served at `node.port` (8770) and, as admin, on the Unix socket in the data folder. Those marked with *
+are also at `node.metrics_port` (9090) and `node.health_port` (8780). The [principals](../design/security.md#principals)
+are, in rising order: viewer, observer, worker, voter and admin. A + admits the higher ones too.
 
-Examples: [the loop](../guide/node.md#http). Credentials, and how a request is checked:
-[security](../design/security.md).
-
-In bodies and queries, `null` stands for an omitted optional field, choices match in any letter case, and numbers and
-booleans may be quoted. A count may be written as `2.0`; an amount such as `ms` is rounded.
-Routes between nodes are strict.
-
-An error is `{"error": {"code", "message", "details"}}`:
-
-| status | reason |
-|---|---|
-| 400 | invalid request; the message says what to change |
-| 401, 403 | no valid credential; not allowed for it (see the table) |
-| 404, 409 | not found; not possible in the current state |
-| 408, 413, 415 | the body arrived too slowly, is too large, or has the wrong type |
-| 421 | the `Host` header does not name this node |
-| 500 | a bug; `logs/coordination.log` has the details |
-| 503 | something that the request needs is not available now, or did not respond in time |
-
-| route | who | answer | meaning |
-|---|---|---|---|
+A field with `?` is optional, and `null` counts as omitted. Choices match in any letter case, and numbers and booleans
+may be quoted, except between nodes. An error is `{"error": {"code", "message", "details"}}`. Beside the
+[refusals](../design/security.md#checks-and-refusals), 400 is an invalid request, 409 one that the current state does
+not allow, 500 a bug, and 503 means that something is not available now.
 """
-PRINCIPALS = (
-    Principal.VIEWER,
-    Principal.OBSERVER,
-    Principal.WORKER,
-    Principal.VOTER,
-    Principal.ADMIN,
-)  # in the order of the page
-EVENTS = """\
+PRINCIPALS = (Principal.VIEWER, Principal.OBSERVER, Principal.WORKER, Principal.VOTER, Principal.ADMIN)
+SHARED_QUERIES = ("a configuration", "maximum results, 1 to 1000 (default 100)", "cursor for the next page")
+QUERIES = """\
+Unless a route says otherwise, `game` is a configuration, `limit` is 1 to 1000 results (default 100), and `cursor` is
+`next` from the previous page.
+"""
+NOTES = """\
 ## Events
 
-`since` and `next` are cursors: `SEQ.NUMBER`, or `SEQ` alone for the end of a transition's events. The `seq` of an event
-is the transition that caused it, or the latest one when the node published it.
+`since` and `next` are cursors: `SEQ.NUMBER`, or `SEQ` alone for the end of a transition's events. After a restart a
+cursor still works for the last 2,000 log records, but events that only this node published are lost. `gap` is true if
+events after `since` are missing.
 
-After a restart a cursor still works for the last 2,000 log records after the latest snapshot, because the node derives
-their events again. Events that only this node published (about its services and the progress of its jobs) do not
-survive a restart.
+With `Accept: text/event-stream`, `id:` is the cursor and `data:` the event. The stream starts after `Last-Event-ID`,
+else after `since`, else now. `event: gap` means that events are missing, and a client that falls too far behind is
+disconnected. At most 32 streams are open, including those of logs.
 
-`gap` is true if events after `since` are missing: they are no longer kept, the cursor is ahead of this node, or the
-node installed a snapshot of the state. In the last case `EVENTS_MISSED` names the skipped transitions, whatever `types`
-are requested.
+## Logs of jobs
 
-With `Accept: text/event-stream` the same events come as server-sent events: `id:` is the cursor, `data:` the event. The
-stream starts after `Last-Event-ID`, else after `since`, else now. A comment is sent every 15 s; `event: gap` means that
-events are missing. A client that falls too far behind is disconnected after a comment. At most 32 streams are open.
-"""
-MACHINES = """\
+`GET /jobs/{id}/log` gives whole lines. If `node` changes, the job has moved, and its log there begins at byte 0. A
+stream follows such moves, and ends with `event: end`.
+
 ## Machines
 
-Only the leader knows all machines, so other nodes pass on its response to `GET /nodes`. Without a leader they report
-what they know themselves.
-
-`expected_per_h` is the speed of comparable machines that nothing holds back, or else a machine's cores times the
-others' speed per core; null without another machine to compare with. No games are expected from drained or paused
-nodes, or from cores that run jobs other than selfplay.
-
-`causes` name what holds a machine back, each with a figure as evidence:
+Other nodes pass on the leader's response to `GET /nodes`; without a leader they report what they know themselves.
+`expected_per_h` is the speed of comparable machines that nothing holds back, or null without any. `causes` name what
+holds a machine back, and their `remedy` is a request or a `view` of the dashboard.
 
 | `kind` | `value` | meaning |
 |---|---|---|
 | `silent` | seconds | no heartbeat for a whole lease |
-| `heat` | degrees Celsius of a GPU, or a share of the time for the processor | it is being throttled |
+| `heat` | a GPU's degrees Celsius, or the processor's share of the time | it is being throttled |
 | `quota` | share of the time | a CPU quota stops its jobs |
 | `disk`, `memory` | free bytes | too little for jobs, or soon |
 | `clock` | seconds ahead of the leader's | other nodes refuse its calls |
-| `twin` | cores offered in total | it runs twice, or several nodes offer more cores than their machine has |
+| `twin` | cores offered in total | it runs twice, or nodes offer more cores than their machine has |
 | `network` | nodes that cannot reach it, or seconds for a response from the leader | |
-| `version` | | it is too old, or runs another version of the game rules |
-| `work` | idle cores | the cluster has no work for it, or its owner has paused it: the machine is not at fault |
-
-`remedy` is a button: a request (`method`, `path`, `body`), or a `view` of the dashboard.
-
-## Logs of jobs
-
-`GET /jobs/{id}/log` gives whole lines. `next` is `from` for the lines after them. If `node` changes, the job has moved,
-and its log there begins at byte 0. `ended`: the job has ended and all lines have been sent.
-
-With `Accept: text/event-stream` the same objects come as server-sent events, even when the job moves. `event: end`
-ends the stream, and a client should not connect again. Such streams count with those of `GET /events`.
+| `version` | | it runs another version of the game rules |
+| `work` | idle cores | it has no work, or its owner has paused it |
 """
 PLAY_ROWS = (play.PlyDetails, play.SearchedPly, play.LegalPly, play.OpponentRow, play.DecisivePosition)
 MOVE_ROWS = (serving.Ply, serving.ConsideredPly, serving.GameResult, serving.ServedPlayer, serving.GamePlayers)
@@ -132,84 +97,77 @@ ROWS = (
     NetAncestor,
     *PLAY_ROWS,
     *MOVE_ROWS,
-)  # of lists in answers
+    Ledger,
+)  # records in responses, and the ledger, which is also a stored file
 
 
 def http_reference() -> str:
     """The whole page."""
-    lines = [_line(route) for route in ROUTES]
-    bodies = [line for route in ROUTES if route.body is not None or route.queries for line in _asked(route)]
-    answers = ["## Answers", "", *_answers()]
-    return HEAD + "\n".join([*lines, "", "## Requests", "", *bodies, "", EVENTS, MACHINES, *answers]) + "\n"
+    for_users = [route for route in ROUTES if route not in PEER_ROUTES]
+    lines = [HEAD, "## Routes", "", *map(_describe_route, for_users), ""]
+    lines += ["## Requests", "", QUERIES, *_describe_requests(for_users), ""]
+    lines += ["## Responses", "", *_describe_responses(for_users), "", NOTES]
+    lines += ["## Between nodes", ""]
+    lines += [f"* `{route.method} {route.pattern}` ({_name_principals(route)})" for route in PEER_ROUTES]
+    return "\n".join(lines) + "\n"
 
 
-def _line(route: Route) -> str:
-    who = ", ".join(it for it in PRINCIPALS if it in route.principals)
-    who = "everybody" if Principal.ANYBODY in route.principals else who
-    mark = "*" if route.aliased else ""
-    plain = "text" if route.status == 200 else str(route.status)
-    answer = plain if route.response is None else f"{route.status} {_name(route.response)}"
-    answer = "; ".join([answer, *(f"{status} {_name(model)}" for status, model in route.others)])
-    return f"| `{route.method} {route.pattern}`{mark} | {who} | {answer} | {route.summary} |"
+def _describe_route(route: Route) -> str:
+    responses = [_name_response(status, model) for status, model in ((route.status, route.response), *route.others)]
+    returned = f" Returns {' or '.join(responses)}." if any(responses) else ""
+    mark = "\\*" if route.aliased else ""
+    return f"* `{route.method} {route.pattern}`{mark} ({_name_principals(route)}): {route.summary}.{returned}"
 
 
-def _name(model: type[BaseModel]) -> str:
-    return "object" if model is OpenApiResponse else f"`{model.__name__}`"
+def _name_principals(route: Route) -> str:
+    if Principal.ANYBODY in route.principals:
+        return "everybody"
+    allowed = tuple(principal for principal in PRINCIPALS if principal in route.principals)
+    if len(allowed) > 1 and allowed == PRINCIPALS[-len(allowed) :]:
+        return f"{allowed[0]}+"
+    return ", ".join(allowed)
 
 
-def _asked(route: Route) -> Iterator[str]:
-    yield f"* `{route.method} {route.pattern}`: " + "; ".join(_parts(route))
+def _name_response(status: int, model: type[BaseModel] | None) -> str:
+    """The status unless it is 200, and the type if the response has one."""
+    name = "" if model in {None, OpenApiResponse} else f"`{model.__name__}`"
+    return name if status == 200 else f"{status} {name}".strip()
 
 
-def _parts(route: Route) -> Iterator[str]:
-    for query in route.queries:
-        yield f"`{query.name}`: {query.meaning}"
-    if route.body is not None:
-        fields = [
-            f"`{name}`{'' if field.is_required() else '?'} {_kind(_schema(route.body)['properties'][name])}"
-            for name, field in ((field.alias or name, field) for name, field in route.body.model_fields.items())
+def _describe_requests(routes: list[Route]) -> Iterator[str]:
+    for route in routes:
+        parts = [
+            f"`{query.name}`" if _is_shared(query.meaning) else f"`{query.name}`: {query.meaning}"
+            for query in route.queries
         ]
-        yield ", ".join(fields) if fields else "no fields"
+        if route.body is not None and route.body.model_fields:
+            parts.append(_list_fields(route.body, mark_optional=True))
+        if parts:
+            yield f"* `{route.method} {route.pattern}`: {'; '.join(parts)}"
 
 
-def _answers() -> Iterator[str]:
-    told = [model for route in ROUTES for model in (route.response, *(it for _, it in route.others))]
-    for model in dict.fromkeys([*told, *ROWS]):
-        if model is None or model is OpenApiResponse:
+def _is_shared(meaning: str) -> bool:
+    return meaning.partition(":")[0] in SHARED_QUERIES
+
+
+def _describe_responses(routes: list[Route]) -> Iterator[str]:
+    models = [model for route in routes for _, model in ((route.status, route.response), *route.others)]
+    for model in dict.fromkeys([*models, *ROWS]):
+        if model in {None, OpenApiResponse}:
             continue
-        if model.__name__ == "NodeStatus":
-            yield "* `Status`: [its page](../formats/status.md)"
-            continue
-        parts = (f"`{name}` {_kind(schema)}" for name, schema in _schema(model)["properties"].items())
-        yield f"* `{model.__name__}`: {', '.join(parts)}"
+        fields = "see [its page](../formats/status.md)" if model is NodeStatus else _list_fields(model)
+        yield f"* `{model.__name__}`: {fields}"
 
 
-def _schema(model: type[BaseModel]) -> dict[str, Any]:
-    return model.model_json_schema(mode="validation")
-
-
-def _kind(schema: Mapping[str, Any]) -> str:
-    """A JSON schema in a few words."""
-    if "anyOf" in schema:
-        return " or ".join(dict.fromkeys(_kind(part) for part in schema["anyOf"]))
-    if "$ref" in schema:
-        return str(schema["$ref"]).rpartition("/")[2]
-    match schema.get("type"):
-        case "array":
-            return f"[{_kind(schema.get('items', {}))}]" if schema.get("items") else "list"
-        case "object":
-            more = schema.get("additionalProperties")
-            return f"{{name: {_kind(more)}}}" if isinstance(more, dict) and more else "object"
-        case "boolean":
-            return "true or false"
-        case "null":
-            return "null"
-        case "string":
-            return "text"
-        case None:
-            return "any"
-        case kind:
-            return str(kind)
+def _list_fields(model: type[BaseModel], *, mark_optional: bool = False) -> str:
+    """The names of a model's fields, each with the record that it holds, if any."""
+    schema = model.model_json_schema(mode="validation")
+    fields = []
+    for name, field in schema["properties"].items():
+        mark = "?" if mark_optional and name not in schema.get("required", ()) else ""
+        record = re.search(r"#/\$defs/(\w+)", json.dumps(field))
+        fields.append(f"`{name}`{mark}" + (f" ({record[1]})" if record else ""))
+    return ", ".join(fields)
 
 
 if __name__ == "__main__":

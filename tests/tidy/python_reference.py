@@ -1,11 +1,11 @@
-"""The documented names in docs/guide/migration.md, generated from p2p/client/documented.py.
+"""The names of `p2p.client` in docs/guide/migration.md, generated from p2p/client/documented.py.
 
 `python -m tests.tidy.python_reference` writes them; the rest of the page is written by hand.
 """
 
-from collections.abc import Iterable
+from collections import defaultdict
 
-from p2p.client.documented import CLASSES, DEPRECATED, IMPORTS, MODULES, SCRIPTS, NameMapping
+from p2p.client.documented import IMPORTS
 from tests.tidy import ROOT
 
 PAGE = ROOT / "docs" / "guide" / "migration.md"
@@ -13,30 +13,14 @@ BEGIN = "<!-- generated from here: python -m tests.tidy.python_reference -->\n"
 END = "<!-- to here -->\n"
 
 
-def table(head: str, rows: Iterable[NameMapping]) -> list[str]:
-    """Rows of one kind."""
-    lines = [f"| {head} | use | in this version |", "|---|---|---|"]
-    return [*lines, *(line(row) for row in rows), ""]
-
-
-def line(row: NameMapping) -> str:
-    """One row."""
-    source = f" (`{row.target.partition(':')[0]}`)" if row.target else ""
-    return f"| `{row.documented_name}` | {row.replacement}{source} | {'yes' if row.available else 'no'} |"
-
-
 def section() -> str:
-    """The generated part."""
-    lines = [
-        *table("import", IMPORTS),
-        *table("script", SCRIPTS),
-        *table("module", MODULES),
-        *table("class, loop, service or file", CLASSES),
-        "Names that the documents themselves call deprecated:",
-        "",
-        *table("name", DEPRECATED),
-    ]
-    return "\n" + "\n".join(lines)
+    """The generated part: the names of each module of the original service."""
+    names = defaultdict(list)
+    for row in IMPORTS:
+        module, _, name = row.documented_name.rpartition(".")
+        if row.available:
+            names[module].append(f"`{name}`")
+    return "\n" + "".join(f"* `{module}`: {', '.join(names[module])}\n" for module in sorted(names)) + "\n"
 
 
 def python_reference(page: str) -> str:
