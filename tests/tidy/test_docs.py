@@ -2,6 +2,7 @@
 
 import pkgutil
 import re
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -15,21 +16,45 @@ from tests.tidy.python_reference import PAGE as PYTHON_PAGE
 from tests.tidy.python_reference import python_reference
 
 PAGES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md"), *(ROOT / "tests").rglob("*.md")])
+MANUAL_PAGES_MAX = 65  # in docs/, with the generated references; to add a page or a section, make room
+MANUAL_WORDS_MAX = 85_000
 FOREIGN = re.compile(r"/work/|/root/|\.\./shared|files\.pythonhosted|registry\.npmjs|deb\.debian\.org")
 EXAMPLE_VARIABLES = ("registry.", "launcher.", "child.")  # objects in the tables of the Python reference
 
 
+@cache
+def anchors_of(page: Path) -> set[str]:
+    """The anchors of a page's headings, as GitHub makes them."""
+    headings = re.findall(r"(?m)^#+ (.*)", page.read_text("utf-8"))
+    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
+def leads_somewhere(path: Path, anchor: str) -> bool:
+    return path.exists() and (not anchor or anchor in anchors_of(path))
+
+
+def test_the_manual_is_short():
+    pages = list((ROOT / "docs").rglob("*.md"))
+    assert len(pages) <= MANUAL_PAGES_MAX
+    assert sum(len(page.read_text("utf-8").split()) for page in pages) <= MANUAL_WORDS_MAX
+
+
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
-def test_relative_links_lead_to_files(page: Path):
-    for target in re.findall(r"\]\(([^)#\s]+)[^)]*\)", page.read_text(encoding="utf-8")):
-        if "://" not in target:
-            assert (page.parent / target).exists(), f"{page.name}: {target}"
+def test_relative_links_lead_to_files_and_headings(page: Path):
+    links = re.findall(r"\]\(([^)#:\s]*)(?:#([^)]*))?\)", page.read_text(encoding="utf-8"))
+    assert [link for link in links if not leads_somewhere(page.parent / (link[0] or page.name), link[1])] == []
 
 
 def test_files_named_in_docstrings_exist():
-    for path in sources(*PACKAGES, "tests"):
-        for target in re.findall(r"\b(?:docs|tests)/[\w/-]+\.(?:md|py)", path.read_text(encoding="utf-8")):
-            assert (ROOT / target).exists(), f"{path}: {target}"
+    broken = [
+        f"{path}: {target} {anchor}"
+        for path in sources(*PACKAGES, "tests")
+        for target, anchor in re.findall(
+            r"\b((?:docs|tests)/[\w/-]+\.(?:md|py))(?:#([\w-]+))?", path.read_text("utf-8")
+        )
+        if not leads_somewhere(ROOT / target, anchor)
+    ]
+    assert broken == []
 
 
 def test_the_architecture_page_has_every_folder():
