@@ -29,7 +29,7 @@ from managers.promotion.installer import ModelInstaller
 from managers.runtime.cancellation import await_unless_impossible
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.clock import SteadyClock
-from managers.runtime.condition import Condition, ConditionRegistry
+from managers.runtime.condition import Condition, ConditionRegistry, ConditionType
 from managers.runtime.duties import DutyRegistry
 from managers.runtime.live_settings import LiveSettings, list_cluster_games
 from managers.runtime.service import Service, ServiceStatus
@@ -202,6 +202,12 @@ class LocalNode:
     def silent_nodes(self) -> Mapping[str, str]:
         """Other nodes that have been silent for a full lease period, each with a message saying for how long."""
         return self.membership.silent_reasons(self.state, self.membership.stall_adjusted_now(time.monotonic()))
+
+    @property
+    def down_nodes(self) -> Mapping[str, str]:
+        """The nodes that are shown as down: the silent ones, and those whose outage was reported before that."""
+        outages = (condition for condition in self.conditions.active if condition.type is ConditionType.NODE_DOWN)
+        return {**{outage.node: "not responding" for outage in outages}, **self.silent_nodes}
 
     @property
     def unfit_nodes(self) -> Mapping[str, str]:

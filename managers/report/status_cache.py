@@ -239,7 +239,7 @@ class StatusCache:
 
         # The health lists the unhealthy nodes, so it is computed again below, once they are known.
         services = tuple(self._node.service_statuses.values())
-        silent = self._node.silent_nodes
+        silent = self._node.down_nodes
         known_nodes = self._known_nodes(self._health(services))
         self._unhealthy_nodes = describe_unhealthy_nodes(silent, known_nodes.unfit)
 
@@ -275,7 +275,7 @@ class StatusCache:
             addresses=self.addresses,
             notes=self._notes,
             missing=pipeline.files.game_counter.shards.missing,
-            gpu_efficiency=self._measure_gpu_efficiency(known_nodes, silent),
+            gpu_efficiency=self._measure_gpu_efficiency(known_nodes, self._node.silent_nodes),
             duties=self._node.duties.statuses,
         )
 

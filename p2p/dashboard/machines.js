@@ -124,13 +124,6 @@ const ORDERS = [
 const isOffered = (order, node) => ({ drain: !node.draining, pause: node.alive && !isPaused(node),
   resume: node.draining || isPaused(node), remove: true })[order];
 
-/** A row says that a machine is alive until its lease expires. The Overview knows of an outage sooner. */
-function withOutage(node, outages) {
-  const outage = outages.find((condition) => condition.node === node.node_id);
-  return outage && node.alive ? { ...node, alive: false, games_per_h: 0,
-    causes: [{ kind: 'silent', text: outage.remedy, remedy: null }] } : node;
-}
-
 /** All about one machine, and what can be done with it. */
 function show(node) {
   const facts = [
@@ -272,11 +265,10 @@ export function Machines({ place, status }) {
   const usage = useAnswer('usage', 10);
   const costs = useAnswer('costs', 15).data;
   const starting = listStartingMachines(costs);
-  const outages = (status.data?.conditions ?? []).filter(({ type }) => type === 'NodeDown');
   const nodes = useMemo(() => {
     const rows = new Map(Object.entries(usage.data?.nodes ?? {}));
-    return (answer.data?.nodes ?? []).map((node) => ({ ...withOutage(node, outages), usage: rows.get(node.node_id) }));
-  }, [answer.data, usage.data, JSON.stringify(outages)]);
+    return (answer.data?.nodes ?? []).map((node) => ({ ...node, usage: rows.get(node.node_id) }));
+  }, [answer.data, usage.data]);
   const minutes = usage.data?.recent_minutes;
   const usageNote = usage.error && !record ? `Could not load the use of the machines. ${usage.error.message}` : usage.data?.note;
   const leader = nodes.find((node) => roleName(node) === 'leader');

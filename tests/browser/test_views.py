@@ -137,13 +137,11 @@ def test_a_small_cluster_claims_nothing_that_it_does_not_know():
 
 
 def with_changes(found: BaseModel, path: str) -> object:
-    """A net has a name, a node is down before its lease expires, and queued jobs are left from an earlier run."""
+    """A net has a name, and queued jobs are left from an earlier run."""
     answer = found.model_dump(mode="json", by_alias=True)
     if path == "/models":
         for net in answer["models"]:
             net["name"] = "Night owl" if net["sha256"] == digest("hex8_2p", 6) else ""
-    elif path == "/status":
-        answer["conditions"] = [{"type": "NodeDown", "node": "node-002", "remedy": "Check the machine."}]
     elif path == "/jobs":
         for job in answer["jobs"]:
             if job["status"] == "queued":
@@ -151,7 +149,7 @@ def with_changes(found: BaseModel, path: str) -> object:
     return answer
 
 
-def test_all_views_agree_on_names_outages_and_pauses():
+def test_all_views_agree_on_names_and_pauses():
     async def use(page: Page, prepared: FakeDashboardApi) -> None:
         prepared.changed = with_changes
         await page.look(390, 720)
@@ -171,9 +169,8 @@ def test_all_views_agree_on_names_outages_and_pauses():
         await page.until(
             "[...document.querySelectorAll('.money .bar')].filter(it => it.clientWidth > 200).length === 2"
         )
-        for node, text in (("node-002", "Down"), ("node-009", "Paused")):
-            await page.open(f"{prepared.url}#machines/{node}")
-            await page.until(f"document.querySelector('.machines .tag')?.innerText === '{text}'")
+        await page.open(f"{prepared.url}#machines/node-009")
+        await page.until("document.querySelector('.machines .tag')?.innerText === 'Paused'")
         await page.click("document.querySelector('.name')")
         assert "Pause" not in await page.until("document.querySelector('dialog[open] .acts')?.innerText")
 

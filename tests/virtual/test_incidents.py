@@ -59,6 +59,16 @@ def test_outages_are_sent_once_and_their_history_survives_killing_all_nodes(clus
     assert {line.split()[3] for line in history.splitlines()} == INCIDENT_TYPES
 
 
+def test_the_list_of_nodes_shows_an_outage_before_the_lease_expires(cluster):
+    for name in "ab":
+        cluster.start(name, "a" if name == "b" else (), "jobs.lease_seconds=600")
+    cluster.until(is_converged)
+    cluster.kill("b")
+    cluster.wait(lambda: "b is down." in read_events(cluster, "a"))
+    rows = cluster.request("a", path="/nodes")["nodes"] + cluster.request("a", path="/status?peers=full")["peers"]
+    assert [row["alive"] for row in rows if row["node_id"] == "b"] == [False, False]
+
+
 def test_the_test_command_reports_each_receiver(cluster, webhook):
     broken = Webhook(cluster, status=404)
     cluster.start("a", (), f"notify.urls={broken.url}")

@@ -106,11 +106,11 @@ class NodeRowCache:
     def _make_row_builder(self, state: ClusterState) -> Callable[[], MachineAnalysis]:
         source = self._source
         own_node = source.settings.node.node_id
-        silent_nodes = source.local.silent_nodes
+        down_nodes = source.local.down_nodes
         voters = source.board.voters
         inputs = SlowdownInputs(state, source.board.known_nodes(), source.clock(), source.local.wait_conditions)
         return lambda: analyze_machines(
-            build_node_rows(state, own_node, silent_nodes, OWN_VERSIONS, inputs.seen, voters), inputs
+            build_node_rows(state, own_node, down_nodes, OWN_VERSIONS, inputs.seen, voters), inputs
         )
 
 

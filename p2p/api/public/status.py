@@ -132,7 +132,7 @@ def status_handlers(
         await source.board.refresh_if_stale()
         if peers is None:
             return raw_json_response(source.board.content)
-        inputs = source.board.status, source.state, source.local.silent_nodes
+        inputs = source.board.status, source.state, source.local.down_nodes
         async with asyncio.timeout(THREAD_S):
             return raw_json_response(await asyncio.to_thread(encode_full_status, *inputs))
 
@@ -158,7 +158,7 @@ def status_handlers(
 
 
 def encode_full_status(status: NodeStatus, state: ClusterState, silent: Mapping[str, str]) -> bytes:
-    """Encode the status with as many peers as fit. `silent` has the nodes whose heartbeats are missing."""
+    """Encode the status with as many peers as fit. `silent` has the nodes that are down."""
     listed_rows = {row.node_id: row for row in status.peers}  # these rows have data from heartbeats
     node_rows = build_node_rows(state, status.node_id, silent, status.versions, voters=status.voters)
     peer_rows = [row for row in node_rows if not row.self]

@@ -95,6 +95,10 @@ class FakeFacade:
         return self.loop.state
 
     @property
+    def down_nodes(self) -> Mapping[str, str]:
+        return self.silent_nodes
+
+    @property
     def voters(self) -> tuple[str, ...]:
         return self.loop.state.voters
 

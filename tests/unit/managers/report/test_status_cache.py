@@ -120,3 +120,18 @@ async def test_a_node_measures_paid_gpu_time_only_while_it_leads(tmp_path, monke
         monkeypatch.setattr(type(board.node), "is_leader", False)
         await board.cache.refresh()
         assert board.cache.status.gpu_efficiency is None
+
+
+@threadless
+async def test_a_node_is_down_in_the_status_as_soon_as_its_outage_is_reported(tmp_path):
+    outages = []
+    async with open_cache(tmp_path) as board:
+        board.node.conditions.add_source(lambda: outages)
+        await board.node.write(Join(node="b", session=CLOCK_SESSION_MIN, cores=1))
+        await board.cache.refresh()
+        assert board.cache.status.alive_peers == ("b",)
+
+        outages.append(Condition(type=ConditionType.NODE_DOWN, node="b", message="b is down."))
+        await board.cache.refresh()
+        assert not board.node.silent_nodes, "its lease has not expired"
+        assert board.cache.status.alive_peers == ()
