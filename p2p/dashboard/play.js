@@ -7,13 +7,18 @@ import { begin, requestOf } from './new_game.js';
 import { ask, renewRoute, useAnswer } from './node.js';
 import { Missing, html } from './parts.js';
 import { usePlayed } from './play_state.js';
-import { COLOURS, didSomething, endingOf, markOwnGame, playerOf, seatNames, stateAt } from './record.js';
+import { COLOURS, didSomething, endingOf, findSwap, markOwnGame, playerOf, seatNames, stateAt } from './record.js';
 import { Legend, SeatPanel, TurnSteps, titled, turnBefore } from './replay.js';
 import { Rules } from './rules.js';
 import { Share } from './share.js';
 import { isKnown, num, percent } from './words.js';
 
-const personOf = (game) => game.seats.findIndex((it) => it.name === 'person') + 1;
+/** The seat of the person. Of two people, it is the one who began, also after a swap. */
+function personOf(game) {
+  const names = game.seats.map((seat) => seat.name);
+  return 1 + (findSwap(game) < 0 ? names.indexOf('person') : names.lastIndexOf('person'));
+}
+
 const nameSeats = (game) => seatNames(game).map((name, index) => (index + 1 === personOf(game) ? 'you' : name));
 
 /** Takes a ply as text: for people who know the notation, and for those who do not see the board. The node checks it. */

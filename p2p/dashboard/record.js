@@ -1,7 +1,7 @@
 // Reads recorded and running games: the position after each ply, and what plies say.
 import { useEffect, useState } from './vendor/hooks.mjs';
 import { Refused, ask } from './node.js';
-import { isKnown, netName } from './words.js';
+import { isKnown, netName, plural } from './words.js';
 
 const PAUSE_MS = 1000;
 const CELL = /-?\d+,-?\d+/g;
@@ -18,11 +18,27 @@ const nameOf = (seat) => (isKnown(seat.version) ? netName(seat) : seat.name === 
 const ownGames = new Set(); // ids of the games that were played on this page
 export const markOwnGame = (id) => ownGames.add(id);
 
-/** "v14", "heuristic", by seat; players of one name are told apart by their colours. */
+/** The names of the players, by seat. Nets of one parent share a version, and one net may search more in one seat. */
+function distinctNames(seats) {
+  return seats.map((seat) => {
+    const name = nameOf(seat);
+    const namesakes = seats.filter((other) => nameOf(other) === name);
+    if (seat.sha256 && namesakes.some((other) => other.sha256 !== seat.sha256)) return `${name} (${seat.sha256.slice(0, 6)})`;
+    if (seat.sims && namesakes.some((other) => other.sims !== seat.sims)) return `${name} (${seat.sims} ${plural(seat.sims, 'simulation')})`;
+    return name;
+  });
+}
+
+/** The number of the ply at which the game's players swapped sides, or -1. The rows of a list only count their plies. */
+export const findSwap = (game) => (Array.isArray(game.plies)
+  ? game.plies.findIndex((ply, number) => ply.text === 'SW' && number >= (game.continued_at ?? 0)) : -1);
+
+/** "v14", "heuristic", by final seat. Equal players are told apart by their colours, unless they have swapped them. */
 export function seatNames(game) {
-  const names = game.seats.map((seat, index) => (seat.name === 'person' && ownGames.has(game.id) ? `${COLOURS[index]} (you)`
-    : nameOf(seat)));
-  if (names.every((it) => it === names[0])) return COLOURS.slice(0, names.length);
+  const hasSwapped = findSwap(game) >= 0;
+  const isOwn = (index) => game.seats[index].name === 'person' && ownGames.has(game.id);
+  const names = distinctNames(game.seats).map((name, index) => (isOwn(index) ? `${hasSwapped ? name : COLOURS[index]} (you)` : name));
+  if (names.every((it) => it === names[0])) return hasSwapped ? ['player 2', 'player 1'] : COLOURS.slice(0, names.length);
   return names.map((name, seat) => (names.indexOf(name) === names.lastIndexOf(name) ? name
     : `${name} ${COLOURS[seat]}`));
 }
@@ -33,8 +49,8 @@ export function seatNames(game) {
  */
 export function namesAt(game, number, nameSeats = seatNames) {
   if (number < game.continued_at) return COLOURS.slice(0, game.seats.length);
-  const isBeforeSwap = number <= game.plies.findIndex((ply) => ply.text === 'SW');
-  return nameSeats(isBeforeSwap ? { ...game, seats: game.seats.toReversed() } : game);
+  const names = nameSeats(game);
+  return number <= findSwap(game) ? names.toReversed() : names;
 }
 
 /** The name of whoever played one of the game's plies. */
@@ -45,7 +61,7 @@ export const turnAt = (game, number) => (game.plies[number] ?? game.plies.at(-1)
 
 /** "v14 vs v13", "v14 against itself". */
 export function titleOf(game) {
-  const names = game.seats.map(nameOf);
+  const names = distinctNames(game.seats);
   return names.every((it) => it === names[0]) ? `${names[0]} against itself` : names.join(' vs ');
 }
 

@@ -115,10 +115,20 @@ async def review_a_swap(page, prepared):
     for text in ("P 0,0 1", "M 0,0>1,0", "NL", "NT", "SW", "P 2,2 1"):
         replay.play_ply(text)
     game = recorded(replay, "swapped")  # v14 and v13 are its final seats, so v13 has begun
-    prepared.played.more = {"swapped": game, "continued": game.model_copy(update={"continued_at": 1})}
+    net = game.seats[0]
+    prepared.played.more = {
+        "swapped": game,
+        "continued": game.model_copy(update={"continued_at": 1}),
+        "siblings": game.model_copy(update={"seats": (net, net.model_copy(update={"sha256": "a" * 64}))}),
+        "efforts": game.model_copy(update={"seats": (net, net.model_copy(update={"sims": 8}))}),
+        "people": game.model_copy(update={"seats": (HUMAN.info, HUMAN.info)}),
+    }
     for place, text in (
         ("swapped/0", "v13 places"), ("swapped/4", "v14 swaps"), ("swapped/5", "v13 places"),
         ("continued/0", "red places"), ("continued/1", "v13 moves"),
+        ("siblings/0", "v14 (aaaaaa) places"), ("siblings/4", "v14 (eeeeee) swaps"),
+        ("efforts/5", "v14 (8 simulations) places"),
+        ("people/0", "player 1 places"), ("people/4", "player 2 swaps"), ("people/5", "player 1 places"),
     ):  # fmt: skip
         await go(page, f"games/{place}")
         await page.until(shows(f"Next: {text}", ".say"))
