@@ -221,6 +221,7 @@ class ModelPromoted(GameConfigEvent):
     model_sha256: Digest
     model_path: Label | None = None
     version: Positive | None = None
+    model_name: Label | None = None
     new_elo: float | None = None
     previous_elo: float | None = None
     elo_delta: float | None = None

@@ -132,7 +132,7 @@ def _describe_promotion(event: catalog.ModelPromoted) -> str:
     name = short_digest(event.model_sha256) if event.version is None else f"v{event.version}"
     elo = "" if event.new_elo is None else f", Elo {event.new_elo:.0f}"
     gain = "" if event.elo_delta is None else f", {event.elo_delta:+.0f} over the previous champion"
-    return f"{event.config_key} has a new champion: {name}{elo}{gain}."
+    return f"{event.config_key} has a new champion: {event.model_name or name}{elo}{gain}."
 
 
 def _describe_service(event: catalog.DaemonStatusChanged) -> str:

@@ -286,6 +286,7 @@ def _promotion_events(game: str, _before: ClusterState, after: ClusterState) -> 
         "model_sha256": reign.sha256,
         "model_path": f"models/canonical_{game}.pth",
         "version": learner.nets[reign.sha256].version or None,
+        "model_name": learner.nets[reign.sha256].name or None,
         "new_elo": new_elo,
         "previous_elo": old_elo,
         "elo_delta": None if is_bundled or new_elo is None or old_elo is None else new_elo - old_elo,

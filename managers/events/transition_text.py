@@ -38,11 +38,13 @@ def describe_transitions(state: ClusterState, result: CommandResult) -> Iterator
 
 
 def format_net_name(learner: Learner, sha256: str | None) -> str:
-    """Name a net by its version and its digest. The digest is needed because nets of one parent share a version."""
+    """Name a net by its label and its digest. The digest is needed because nets of one parent share a version."""
     if (result := result_against_bundled(learner, sha256)) is not None and result.is_bundled_net:
         return result.opponent
-    version = None if sha256 is None else learner.net_version(sha256)
-    return f"v{version} ({short_digest(sha256)})" if version else short_digest(sha256)
+    net = learner.nets.get(sha256 or "")
+    if net is None or not (net.name or net.version):
+        return short_digest(sha256)
+    return f"{net.label} ({short_digest(sha256)})"
 
 
 def _describe_transition(state: ClusterState, transition: StateTransition) -> WeightedText:

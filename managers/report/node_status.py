@@ -106,7 +106,7 @@ class StatusInputs:
     events: tuple[JournalEntry, ...] = ()
     promotions: Mapping[int, PromotionTicket] = field(default_factory=dict)  # requests that this node has accepted
     nets: ChampionInstallReports = NO_REPORTS
-    silent: Mapping[str, str] = field(default_factory=dict)  # other nodes without heartbeats, and for how long
+    silent: Mapping[str, str] = field(default_factory=dict)  # other nodes that are down, each with a message
     known_nodes: NodesSnapshot = EMPTY_SNAPSHOT  # only on the leader does it include the others' heartbeats
     voters: tuple[str, ...] = ()  # nodes that vote in the consensus now
     missing_voters: tuple[str, ...] = ()  # the voters to which this node, if it votes, is not connected
@@ -381,6 +381,7 @@ def _build_champion_status(state: ClusterState, learner: Learner) -> status_reco
     return status_records.ChampionStatus(
         sha256=reign.sha256,
         version=0 if net is None else net.version,
+        name="" if net is None else net.name,
         kind=reign.kind,
         since=reign.at,
         reason=reign.reason,

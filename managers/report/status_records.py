@@ -65,6 +65,7 @@ class ChampionStatus(StateRecord):
     verdict: Verdict | None = None  # against the net that the game began with; null until both are rated
     improved_at: float | None = None  # the latest promotion that was a gain (learning/measured_gains.py)
     plateau_since: float | None = None  # `improved_at`, or else the first promotion
+    name: Line = ""  # given by a user
 
 
 class CandidateStatus(StateRecord):

@@ -4,7 +4,7 @@ import { Diamond } from './charts.js';
 import { now, useAnswer } from './node.js';
 import { Head, Missing, html } from './parts.js';
 import { Level, Plot, through } from './plot.js';
-import { clock, isKnown, num, percent } from './words.js';
+import { clock, isKnown, netName, num, percent } from './words.js';
 
 const SHORT = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 });
 const LEAST_S = 120; // that a chart covers
@@ -48,11 +48,11 @@ function Charts({ games, curves: { samples, trainings, gauntlets, heuristic_need
   const last = Math.max(first + LEAST_S, ...[games, samples, trainings, gauntlets].map((rows) => rows.at(-1)?.at ?? 0));
   // Not joined by a line, because the cluster may have been off in between.
   const earlier = trainings.filter((it) => it.queued_at < (samples[0]?.at ?? Infinity))
-    .map((run) => ({ x: run.queued_at, y: run.games, text: `v${run.version} · ${num(run.games)} games` }));
+    .map((run) => ({ x: run.queued_at, y: run.games, text: `${netName(run)} · ${num(run.games)} games` }));
   const losses = trainings.filter((it) => isKnown(it.loss)).map((it) => ({ x: it.at, y: it.loss,
-    text: `v${it.version} · ${it.loss.toFixed(3)} on unseen games` }));
+    text: `${netName(it)} · ${it.loss.toFixed(3)} on unseen games` }));
   const results = gauntlets.map((it) => ({ x: it.at, y: it.share, low: it.low, high: it.high,
-    text: `${isKnown(it.version) ? `v${it.version}` : 'A net'} won ${percent(it.share)} (${percent(it.low)} to ${percent(it.high)})` }));
+    text: `${netName(it)} won ${percent(it.share)} (${percent(it.low)} to ${percent(it.high)})` }));
   const whole = [first, last];
   return html`<div class="curves">
     <${Curve} title="Games played" empty="No games yet" whole=${whole} valueText=${SHORT.format} also=${[0]}

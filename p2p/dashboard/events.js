@@ -79,9 +79,9 @@ function placeOf({ type, payload }) {
   return payload.config_key ? `models/${payload.config_key}` : null;
 }
 
-/** A text with the name of each net before its digest, as in the other views. */
+/** A text with the name of each net before its digest, as in the other views. The node may have named it already. */
 const named = (text, versions) =>
-  text.replace(/v\d+ \(([0-9a-f]{10})\)|(?<!v\d+ \()\b[0-9a-f]{10}\b/g, (match, afterVersion) => {
+  text.replace(/v\d+ \(([0-9a-f]{10})\)|(?<!\()\b[0-9a-f]{10}\b/g, (match, afterVersion) => {
     const digest = afterVersion ?? match;
     return versions.get(digest) ? `${versions.get(digest)} (${digest})` : match;
   });

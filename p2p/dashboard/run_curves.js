@@ -4,7 +4,7 @@ import { useAnswer } from './node.js';
 import { Head, Lead, Missing, html } from './parts.js';
 import { Plot, TIME, through, ticks } from './plot.js';
 import { record } from './recorded.js';
-import { clock, isKnown, netRating, num, plural, rating } from './words.js';
+import { clock, isKnown, netName, netRating, num, plural, rating } from './words.js';
 
 const COMPACT = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 });
 const CHANGES_SHOWN = 20;
@@ -27,7 +27,7 @@ const formatRate = (rate) => (rate ? Number(rate.toPrecision(2)).toExponential()
 function buildSeries(rows, axis, getValue, describe) {
   return rows.filter((row) => isKnown(axis.position(row)) && isKnown(getValue(row))).map((row) => ({
     row, x: axis.position(row), y: getValue(row),
-    text: `v${row.version} · ${axis.describe(row)} · ${describe(getValue(row), row)}`,
+    text: `${netName(row)} · ${axis.describe(row)} · ${describe(getValue(row), row)}`,
   }));
 }
 

@@ -272,8 +272,9 @@ class FakeCluster:
             )
             for it in range(count)
         )  # fmt: skip
-        trained = TrainingPoint(at=began + 450, version=6, games=700, queued_at=began + 190, loss=2.4)
-        tested = HeuristicWinRatePoint(at=began + 560, version=6, share=0.792, low=0.741, high=0.836)
+        net = digest(query["game"], 6)
+        trained = TrainingPoint(at=began + 450, sha256=net, version=6, games=700, queued_at=began + 190, loss=2.4)
+        tested = HeuristicWinRatePoint(at=began + 560, sha256=net, version=6, share=0.792, low=0.741, high=0.836)
         return LiveCurves(
             game=query["game"], samples=samples, trainings=() if self.is_empty else (trained,),
             gauntlets=() if self.is_empty else (tested,), heuristic_needed=0.6,

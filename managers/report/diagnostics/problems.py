@@ -98,7 +98,9 @@ def cluster_up_since(status: NodeStatus) -> float:
 
 
 def champion_label(champion: ChampionStatus) -> str:
-    """Name a champion by its name as a bundled net, by its version, or else by its digest."""
+    """Name a champion by a user's name for it, as a bundled net, by its version, or else by its digest."""
+    if champion.name:
+        return champion.name
     if champion.vs_bundled is not None and champion.vs_bundled.is_bundled_net:
         return champion.vs_bundled.opponent
     return f"v{champion.version}" if champion.version else short_digest(champion.sha256)

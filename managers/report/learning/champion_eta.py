@@ -179,7 +179,7 @@ def candidate_stage(
         net for net in learner.nets.values() if net.status is NetStatus.PASSED and net.against == learner.champion
     ]
     if passed_nets:
-        return CandidateStage(number=3, share=None, text=f"v{passed_nets[-1].version} has passed its gauntlet")
+        return CandidateStage(number=3, share=None, text=f"{passed_nets[-1].label} has passed its gauntlet")
 
     gauntlets = (job for job in jobs.active_for_game(game, "gauntlet") if not is_dry_run_gauntlet(job.task))
     if (gauntlet := next(gauntlets, None)) is not None:
@@ -269,7 +269,7 @@ def format_eta(when: TimeEstimate) -> str:
 
 def _candidate_label(learner: Learner, job: Job) -> str:
     net = learner.nets.get(job.task.candidate) if isinstance(job.task, GauntletTask) else None
-    return "a candidate" if net is None else f"v{net.version}"
+    return "a candidate" if net is None else net.label
 
 
 def _describe_job_progress(activity: str, job: Job, progress: Mapping[str, str]) -> str:

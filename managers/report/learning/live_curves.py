@@ -31,6 +31,7 @@ class TrainingPoint(StateRecord):
     """A finished training."""
 
     at: int
+    sha256: str
     version: int
     games: int  # the games that had been played when the run was queued
     queued_at: int
@@ -41,6 +42,7 @@ class HeuristicWinRatePoint(StateRecord):
     """The games of a finished gauntlet against the heuristic."""
 
     at: int
+    sha256: str
     version: int | None
     share: float
     low: float  # 95 % interval
@@ -111,6 +113,7 @@ def _finished_job_points(state: ClusterState, game: str) -> Iterator[TrainingPoi
                 loss = outcome.losses.get("total")
                 yield TrainingPoint(
                     at=at,
+                    sha256=outcome.candidate,
                     version=outcome.version,
                     games=task.games_made,
                     queued_at=int(job.queued_at),
@@ -120,4 +123,4 @@ def _finished_job_points(state: ClusterState, game: str) -> Iterator[TrainingPoi
                 version = state.learner(game).net_version(task.candidate)
                 for matchup in (row for row in outcome.rows if row.opponent == "heuristic"):
                     shares = {name: round(getattr(matchup, name), 3) for name in ("share", "low", "high")}
-                    yield HeuristicWinRatePoint(at=at, version=version, **shares)
+                    yield HeuristicWinRatePoint(at=at, sha256=task.candidate, version=version, **shares)

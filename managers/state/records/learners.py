@@ -100,6 +100,11 @@ class NetRecord(StateRecord):
     # Its win rate against the champion named in `against`.
     champion_share: tasks.Share | None = optional_field(None)
 
+    @property
+    def label(self) -> str:
+        """What sentences call this net: the name that a user gave it, or else its version."""
+        return self.name or f"v{self.version}"
+
 
 class Reign(StateRecord):
     """The period in which one net is champion: since when and why."""

@@ -3,14 +3,19 @@
 import pytest
 
 from managers.deciders.learning.promotion_controller import passed_nets
+from managers.events.event_text import describe_event
+from managers.events.transition_text import describe_transitions
 from managers.promotion.net_resolver import choose_free_name, normalize_name
 from managers.promotion.results import last_evaluation
+from managers.report.learning.strength_text import describe_strength
 from managers.state.commands import LabelNet, QueueGauntlet
 from managers.state.records import learners, net_labels
 from managers.state.records.tasks import GauntletOptions
 from p2p.exchange.retention.net_eviction import unneeded_nets
 from ringrift_core.errors import RulesError
-from tests.support.builders.cluster_state import GAME, StateBuilder, add_net_command, digest, gauntlet_outcome
+from tests.support.builders.champion_ratings import build_status
+from tests.support.builders.cluster_state import GAME, A, StateBuilder, add_net_command, digest, gauntlet_outcome
+from tests.unit.managers.event_recorder import EventRecorder
 
 
 def add_named(cluster, number, name):
@@ -24,6 +29,22 @@ def test_names_are_unique_and_limited(monkeypatch):
     assert [add_named(cluster, *pair).accepted for pair in enumerate("aabc")] == [True, False, True, False]
     cluster.do(LabelNet(game=GAME, sha256=digest(0), name=""))
     assert add_named(cluster, 9, "a").accepted
+
+
+def test_the_sentences_of_a_node_call_a_net_by_its_name():
+    cluster = EventRecorder()
+    cluster.join()
+    gauntlet = cluster.add_candidate(A)
+    cluster.do(LabelNet(game=GAME, sha256=A, name="Night owl"))
+    assert build_status(cluster).games[0].step.text.startswith("Testing Night owl")
+    cluster.finish_gauntlet(gauntlet)
+    assert build_status(cluster).games[0].step.text == "Night owl has passed its gauntlet"
+
+    result = cluster.promote(A)
+    lines = [line.text for line in describe_transitions(cluster.state, result)]
+    assert any(line.startswith(f"new champion Night owl ({A[:10]})") for line in lines), lines
+    assert f"{GAME} has a new champion: Night owl." in map(describe_event, cluster.events)
+    assert describe_strength(build_status(cluster).games[0].champion).startswith("Night owl")
 
 
 def test_a_named_net_is_neither_forgotten_nor_deleted(monkeypatch):
