@@ -112,6 +112,7 @@ FIELDS = {
     "status": "state of the service ([states](../design/runtime.md#states-of-a-service))",
     "step": "steps so far",
     "steps": "steps of the run",
+    "model_name": "the name that a user gave to the net",
     "supersedes": "digest of the previous champion",
     "threshold": "required samples",
     "threshold_bytes": "free space or memory that the node keeps",
