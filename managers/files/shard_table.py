@@ -11,7 +11,7 @@ import asyncio
 import hashlib
 import re
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import suppress
 from dataclasses import dataclass
@@ -21,6 +21,7 @@ from threading import Lock
 
 from managers.files.file_ref import FileRef
 from managers.files.guest_shards import GuestShardLog
+from managers.files.old_shards import set_shard_aside
 from managers.files.records import MissingShards
 from managers.files.scanned_folder import SCAN_S, ScannedFolder, file_stamp
 from managers.machine.node_folder import NodeFolder
@@ -100,7 +101,7 @@ class ShardTable:
         return self._shard_folder(ref.game, own=ref.own) / f"{ref.stem}{suffix}"
 
     def mark_replicated(self, stems: Iterable[str]) -> None:
-        """Announce own shards, so that their games count. This is never undone."""
+        """Announce own shards, so that their games count. This lasts as long as they are listed."""
         new_stems = frozenset(stems)
         with self._lock:
             if not new_stems <= self.announced:  # else it stays the same object, which is quick to compare
@@ -147,7 +148,19 @@ class ShardTable:
         Blocks on the disk. Those in the window of a training run stay until its job has ended, because a stopped run
         resumes with them.
         """
-        refs = list(refs)
+        return self._remove_unused(list(refs), remove_shard)
+
+    def set_aside(self, refs: Collection[FileRef]) -> None:
+        """Like `delete`, but the files stay on the disk (old_shards.py). Own shards stay listed until they count."""
+        games = {ref.game for ref in refs if ref.own}
+        counted = {stem for game in games for stem in self._index.names_in(self._folder.shards(game))}
+        refs = [ref for ref in refs if not ref.own or ref.stem in counted]
+        self._remove_unused(refs, set_shard_aside)
+        listed = {ref.stem for ref in self._thread.submit(self._scan, at_once=True).result()}
+        with self._lock:
+            self.announced -= {ref.stem for ref in refs} - listed
+
+    def _remove_unused(self, refs: list[FileRef], remove: Callable[[Path], None]) -> int:
         freed_bytes = 0
         errors = list[Exception]()
         try:
@@ -161,7 +174,7 @@ class ShardTable:
         for ref in refs:
             if ref.stem not in stems_in_use:
                 try:
-                    remove_shard(shard_path(self._folder, ref.game, ref.stem))
+                    remove(shard_path(self._folder, ref.game, ref.stem))
                     freed_bytes += ref.size_bytes
                 except OSError as error:  # a later pass tries again
                     errors.append(error)

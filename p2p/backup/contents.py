@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
+from managers.files.old_shards import OLD_FOLDER
 from managers.machine.node_folder import NodeFolder
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet
@@ -135,3 +136,4 @@ def _backed_up_folders() -> Iterator[tuple[Kind, str, Path, Path]]:
         yield "gauntlet", ".json", LAYOUT.gauntlets(game), LAYOUT.gauntlets(game)
         for source in (LAYOUT.shards(game), LAYOUT.fetched_shards(game)):
             yield "shard", MANIFEST_SUFFIX, source, LAYOUT.fetched_shards(game)
+            yield "shard", MANIFEST_SUFFIX, source / OLD_FOLDER, LAYOUT.fetched_shards(game)

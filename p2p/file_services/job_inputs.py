@@ -24,6 +24,7 @@ from managers.state.ports import LaunchError
 from managers.state.records.jobs import Job
 from managers.state.records.learners import SelfplayCount
 from managers.state.records.tasks import TrainingHelperTask, TrainingTask, effective_task, required_nets
+from p2p.exchange.audits.shard_acceptance import replay_window_start
 from p2p.exchange.audits.shard_source import GuestShardSource
 from p2p.exchange.context import FileExchangeContext
 from p2p.exchange.replication.placement import Holders, holder_names
@@ -169,6 +170,14 @@ class JobInputFetcher:
         # Distillation runs on an own node, which would otherwise download the guests' whole window.
         if job_id.startswith(distillation.JOB_PREFIX):
             return verified
+
+        # The archive has only a sample of the rented games, so filling a window from it would reach far older nets.
+        start = replay_window_start(self._node.state, game)
+        for sha256, holdings in list(verified.items()):
+            _, ref = holdings[0]
+            if ref.at < start and ref.guest is not None and self._files.policy.is_audited_guest(ref.guest):
+                del verified[sha256]
+
         # Where a guest has a shard too, fetch it from there rather than from an own node's archive.
         return verified | await self._guest_shards.list_replay_window(game)
 

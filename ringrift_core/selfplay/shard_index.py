@@ -9,6 +9,7 @@ from its folder still counts, unless it is in the folder's quarantine. A shard i
 index is lost, the next scan makes a new one from the folders; it then lacks the shards that were deleted before.
 """
 
+import json
 import logging
 import os
 import sqlite3
@@ -20,7 +21,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from ringrift_core.errors import StorageError
-from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.selfplay import shard_manifest
 from ringrift_core.sqlite_database import DatabaseFormat, SqliteDatabase
@@ -44,7 +45,7 @@ DAMAGE_ADVICE = (
 DATABASE_FORMAT = DatabaseFormat("index of shards", APPLICATION_ID, 1, TABLES, DAMAGE_ADVICE)
 SUMS = """
 SELECT config_key, sum(games), sum(samples), sum(evaluations), max(created_at), count(*), sum(state = 'kept')
-FROM shards WHERE state != 'quarantined'
+FROM shards WHERE config_key IN (SELECT value FROM json_each(?)) AND state = ? GROUP BY config_key
 """
 
 logger = logging.getLogger(__name__)
@@ -80,6 +81,16 @@ class ShardTotals:
     newest_at: datetime | None = None  # creation time of the newest shard, even if it has been deleted
     shards: int = 0
     shards_kept: int = 0  # shards that are still in a folder
+
+    def __add__(self, other: "ShardTotals") -> "ShardTotals":
+        return ShardTotals(
+            games=self.games + other.games,
+            samples=self.samples + other.samples,
+            evaluations=self.evaluations + other.evaluations,
+            newest_at=max(filter(None, (self.newest_at, other.newest_at)), default=None),
+            shards=self.shards + other.shards,
+            shards_kept=self.shards_kept + other.shards_kept,
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,6 +140,8 @@ class ShardIndex:
 
     def __init__(self, path: Path) -> None:
         self._database = SqliteDatabase(path, DATABASE_FORMAT)
+        self._deleted_totals: dict[str, ShardTotals] = {}
+        self._absent_count: int | None = None  # the shards in no folder when those were summed; None: sum them again
 
     def scan(self, folder: Path, most: int | None = None, names: Set[str] | None = None) -> ShardScanResult:
         """Update the index from a folder.
@@ -146,13 +159,15 @@ class ShardIndex:
         change = _diff_folder(folder, present, indexed, most)
 
         has_changed = change.found or change.gone or change.refused != indexed.refused
+        if change.gone or any(manifest.parts for manifest in change.found):
+            self._absent_count = None
         if not has_changed and self._database.path.exists():
             with self._database.read_transaction() as connection:
-                totals = _query_totals(connection)
+                totals = self._sum_totals(connection)
         else:
             with self._database.write_transaction() as connection:
                 _apply_diff_to_index(connection, folder_key, change)
-                totals = _query_totals(connection)
+                totals = self._sum_totals(connection)
 
         suffix = shard_manifest.MANIFEST_SUFFIX
         refused = tuple(RefusedShard(f"{stem}{suffix}", change.refused[stem].reason) for stem in sorted(change.refused))
@@ -163,12 +178,23 @@ class ShardIndex:
     def totals(self, key: ConfigKey) -> ShardTotals:
         """The totals of a configuration in all scanned folders."""
         with self._database.read_transaction() as connection:
-            return _query_totals(connection, key).get(str(key), ShardTotals())
+            return self._sum_totals(connection).get(str(key), ShardTotals())
 
     def names_in(self, folder: Path) -> frozenset[str]:
         """The names of the shards that were in a folder at its last scan."""
         with self._database.read_transaction() as connection:
             return frozenset(_load_indexed(connection, self._relative_path(folder)).stems)
+
+    def _sum_totals(self, connection: sqlite3.Connection) -> dict[str, ShardTotals]:
+        """The totals by config key. Deleted shards pile up for ever, so they are summed only when they change."""
+        kept = _query_totals(connection, ShardPresence.KEPT)
+        (all_count,) = connection.execute("SELECT count(*) FROM shards").fetchone()
+        absent_count = all_count - sum(totals.shards for totals in kept.values())
+        if absent_count != self._absent_count:
+            self._deleted_totals = _query_totals(connection, ShardPresence.DELETED)
+            self._absent_count = absent_count
+        deleted = self._deleted_totals
+        return {name: kept.get(name, ShardTotals()) + deleted.get(name, ShardTotals()) for name in kept | deleted}
 
     def _relative_path(self, folder: Path) -> str:
         """The path of a folder relative to the index, so that both can be moved together."""
@@ -332,10 +358,9 @@ def _build_row(
     return ShardIndexRow(stem, str(manifest.header.config_key), games, samples, evaluated, created_at, state)
 
 
-def _query_totals(connection: sqlite3.Connection, key: ConfigKey | None = None) -> dict[str, ShardTotals]:
-    """The totals of one configuration, or of all, by config key."""
-    where, parameters = ("", ()) if key is None else (" AND config_key = ?", (str(key),))
-    rows = connection.execute(f"{SUMS}{where} GROUP BY config_key", parameters)
+def _query_totals(connection: sqlite3.Connection, state: ShardPresence) -> dict[str, ShardTotals]:
+    """The totals of the shards in one state, by config key. Naming the keys lets SQLite skip the other states."""
+    rows = connection.execute(SUMS, (json.dumps([str(key) for key in CONFIG_KEYS]), state))
     return {
         name: ShardTotals(games, samples, evaluations, datetime.fromisoformat(newest), shards, kept)
         for name, games, samples, evaluations, newest, shards, kept in rows

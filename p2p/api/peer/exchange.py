@@ -48,7 +48,7 @@ def shard_copy_handlers(shards: ShardReplicator) -> Handlers:
     async def copy(request: web.Request) -> web.Response:
         ref = await parse_request_body(request, FileRef)
         if ref.kind != "shard" or not await shards.accept_shard_offer(ref, request[SENDER]):
-            details = {ARCHIVE_FULL_DETAIL: True} if shards.is_archive_full else ()
+            details = {ARCHIVE_FULL_DETAIL: True} if shards.is_archive_full(ref.game, request[SENDER]) else ()
             raise RequestError("this node cannot copy the shard", 409, details, code="not_copied")
         return web.Response(status=204)
 

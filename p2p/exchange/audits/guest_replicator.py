@@ -1,12 +1,15 @@
 """GUEST_REPLICATION: on an audited guest, has its shards copied to the next such guest, and a sample to the leader.
 
-Only shards in the replay window are copied. A shard is offered again when the guest that has its copy drains or is
-gone. The last guests to leave offer their newest shards to the leader, until its archive is full.
+Only shards in the replay window are copied, and only as many as COPY_BYTES_S allows: for a fast GPU, the traffic would
+cost more than the minutes of play that are lost if it vanishes. A shard is offered again when the guest that has its
+copy drains or is gone. A guest that leaves has all shards copied that no run has read, and offers its newest ones to
+the leader, until that node's archive is full.
 """
 
 import asyncio
 import logging
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import islice
 from math import inf
 
 from managers.files.file_ref import FileRef
@@ -14,19 +17,22 @@ from managers.jobs.game_counts import GameCountReporter
 from managers.runtime.condition import ConditionType
 from managers.runtime.duties import DutySpec
 from managers.runtime.every import periodic_service
+from managers.runtime.token_bucket import TokenBucket
 from managers.state.records.learners import SelfplayCount
-from p2p.exchange.audits.shard_acceptance import is_auditable, replay_window_start
+from p2p.exchange.audits.shard_acceptance import is_auditable, replay_window_start, unread_shards_start
 from p2p.exchange.audits.shard_source import ARCHIVE_BYTES_S, ARCHIVE_FULL_DETAIL
 from p2p.exchange.context import RESPONSE_BYTES_MAX, FileExchangeContext, current_leader
 from p2p.exchange.replication.placement import LiveNodes
 from p2p.transport.client.signed_calls import CallError, CallRefusedError
 
+COPY_BYTES_S = 30_000  # about 1,000 samples a second, for half a percent of a machine's price
+COPY_BURST_BYTES = 4_000_000
 OFFER_S = 60.0
 OFFERS_MAX = 16  # most offers in one pass; the next pass starts with the newest shards again
 ATTEMPTS_MAX = 3  # how often one shard is offered to one node
 RETRY_S = 10.0
 ARCHIVE_S = 10.0  # shortest interval between shards sent to the archive, over all guests together
-ARCHIVE_LOAD = 0.8  # share of the archive's rate that is used, so that its burst is left for the final handover
+ARCHIVE_LOAD = 0.8  # share of the archive's rate that is used, so that offers are rarely refused
 DEADLINE_S = 1800.0  # longer than a pass whose offers are all slow
 GUEST_REPLICATION = DutySpec(
     "guest_replication",
@@ -51,7 +57,8 @@ class GuestReplicator:
         self._archive_at = -inf
         self._retry_at: dict[str, float] = {}  # the nodes that get no offers after a failure, and until when
         self._is_handing_over = False  # set by `flush_before_leaving`, and cleared by the next pass
-        self._is_archive_full = False
+        self._full_games: set[str] = set()  # of which the archive has refused a handover
+        self._copy_budget = TokenBucket(COPY_BYTES_S, COPY_BURST_BYTES)
         self.wake = asyncio.Event()
         period_s = self._node.settings.exchange.interval_seconds
         pass_s = (2 * OFFERS_MAX + 1) * OFFER_S
@@ -71,10 +78,9 @@ class GuestReplicator:
         self.wake.set()
         self._files.table.mark_replicated(ref.stem for ref in refs)
         self._counter.skip_report_delay()
-        if (peer := _find_replica_peer(alive)) is not None:
-            waiting = self._find_uncopied(refs, peer, alive)
-        else:
-            waiting = [] if self._is_archive_full else self._find_unarchived(refs)
+        peer = _find_replica_peer(alive)
+        waiting = [] if peer is None else list(self._find_uncopied(refs, peer, alive, is_leaving=True))
+        waiting = waiting or self._find_handover(refs)
 
         # Once all are copied, wait for those that the state has not counted yet.
         learner = self._node.state.learner
@@ -96,20 +102,21 @@ class GuestReplicator:
         self._failures = {key: count for key, count in self._failures.items() if key[0] in digests}
         self._retry_at = {node: at for node, at in self._retry_at.items() if at > self._node.clock()}
 
+        is_leaving = is_leaving or alive.me in alive.draining
         peer = _find_replica_peer(alive)
-        unarchived = self._find_unarchived(refs)
         if peer is not None and peer not in self._retry_at:
-            await self._copy_to_peer(self._find_uncopied(refs, peer, alive)[:OFFERS_MAX], peer)
-        if peer is None or not refs or refs[0].sha256 in self._copied_to:
+            uncopied = self._find_uncopied(refs, peer, alive, is_leaving=is_leaving)
+            await self._copy_to_peer(islice(uncopied, OFFERS_MAX), peer)
+        if peer is None or not refs or refs[0].sha256 in self._copied_to or not self._may_copy_more():
             self._duty.record_success()
         else:
             self._duty.record_failure(f"{peer} has not copied the newest shard")
 
-        # The last guest to leave sends as many shards as the leader accepts. Otherwise the leader gets only a sample.
-        if peer is None and (is_leaving or alive.me in alive.draining) and not self._is_archive_full:
-            await self._archive_on_leader(unarchived[:OFFERS_MAX], len(alive.audited))
+        # A guest that leaves sends as many shards as the leader accepts. Otherwise the leader gets only a sample.
+        if is_leaving and (handover := self._find_handover(refs)):
+            await self._archive_on_leader(handover[:OFFERS_MAX], len(alive.audited), is_leaving=True)
         elif self._node.clock() >= self._archive_at:
-            await self._archive_on_leader(unarchived[:1], len(alive.audited))
+            await self._archive_on_leader(self._find_unarchived(refs)[:1], len(alive.audited), is_leaving=False)
 
     async def _own_shards_in_window(self) -> list[FileRef]:
         if not self._files.policy.may_report_game_count(self._node.name):
@@ -118,10 +125,23 @@ class GuestReplicator:
         starts = {game: replay_window_start(self._node.state, game) for game in {ref.game for ref in own_refs}}
         return [ref for ref in own_refs if ref.at >= starts[ref.game] and is_auditable(ref, self._node.clock())]
 
-    def _find_uncopied(self, refs: Sequence[FileRef], peer: str, alive: LiveNodes) -> list[FileRef]:
+    def _find_uncopied(
+        self, refs: Sequence[FileRef], peer: str, alive: LiveNodes, *, is_leaving: bool
+    ) -> Iterator[FileRef]:
+        """Yield the shards to copy. The budget is checked for each, so the caller may spend it meanwhile."""
         staying = alive.audited - alive.draining
-        uncopied = (ref for ref in refs if self._copied_to.get(ref.sha256) not in staying)
-        return [ref for ref in uncopied if self._has_attempts_left(ref, peer)]
+        unread_from = {game: unread_shards_start(self._node.state, game) for game in {ref.game for ref in refs}}
+        for ref in refs:
+            if self._copied_to.get(ref.sha256) not in staying and self._has_attempts_left(ref, peer):
+                must_survive = is_leaving and ref.at >= unread_from[ref.game]
+                if must_survive or self._may_copy_more():
+                    yield ref
+
+    def _may_copy_more(self) -> bool:
+        return self._copy_budget.fill_fraction(self._node.clock()) > 0
+
+    def _find_handover(self, refs: Sequence[FileRef]) -> list[FileRef]:
+        return [ref for ref in self._find_unarchived(refs) if ref.game not in self._full_games]
 
     def _find_unarchived(self, refs: Sequence[FileRef]) -> list[FileRef]:
         leader = current_leader(self._node.state)
@@ -131,7 +151,7 @@ class GuestReplicator:
     def _has_attempts_left(self, ref: FileRef, node: str) -> bool:
         return self._failures.get((ref.sha256, node), 0) < ATTEMPTS_MAX
 
-    async def _copy_to_peer(self, refs: Sequence[FileRef], peer: str) -> None:
+    async def _copy_to_peer(self, refs: Iterable[FileRef], peer: str) -> None:
         for ref in refs:
             try:
                 await self._offer_shard(ref, peer)
@@ -139,8 +159,9 @@ class GuestReplicator:
                 self._record_failure(ref, peer, error)
                 return
             self._copied_to[ref.sha256] = peer
+            self._copy_budget.spend(ref.size_bytes, self._node.clock())
 
-    async def _archive_on_leader(self, refs: Sequence[FileRef], guests: int) -> None:
+    async def _archive_on_leader(self, refs: Sequence[FileRef], guests: int, *, is_leaving: bool) -> None:
         """Offer shards to the leader, and schedule the next offer so that all `guests` share its archive rate."""
         leader = current_leader(self._node.state)
         if leader is None or leader in self._retry_at:
@@ -149,14 +170,15 @@ class GuestReplicator:
             try:
                 await self._offer_shard(ref, leader)
             except CallError as error:
-                self._is_archive_full = isinstance(error, CallRefusedError) and ARCHIVE_FULL_DETAIL in error.details
-                if not self._is_archive_full:
+                if not (isinstance(error, CallRefusedError) and ARCHIVE_FULL_DETAIL in error.details):
                     self._record_failure(ref, leader, error)
+                elif is_leaving:
+                    self._full_games.add(ref.game)
                 return
             finally:
                 pause_s = max(ARCHIVE_S, ref.size_bytes / (ARCHIVE_LOAD * ARCHIVE_BYTES_S))
                 self._archive_at = self._node.clock() + guests * pause_s
-            self._is_archive_full = False
+            self._full_games.discard(ref.game)
             self._archived.add(ref.sha256)
 
     async def _offer_shard(self, ref: FileRef, node: str) -> None:

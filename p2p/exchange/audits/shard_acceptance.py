@@ -6,6 +6,7 @@ from functools import lru_cache
 
 from managers.files.file_ref import FileRef
 from managers.state.cluster_state import ClusterState
+from managers.state.records.jobs import JobStatus
 from managers.state.records.tasks import NET_FREE_EVALUATORS, SelfplayTask, TrainingTask
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST, UNIFORM_DIGEST
 from ringrift_core.search.settings import selfplay_search_settings
@@ -43,6 +44,12 @@ def replay_window_start(state: ClusterState, game: str, node: str = "") -> float
         if isinstance(job.task, TrainingTask) and job.game == game and job.task.rows_made <= first_sample:
             return max(0.0, job.queued_at - COUNT_LAG_S)
     return 0.0
+
+
+def unread_shards_start(state: ClusterState, game: str) -> float:
+    """Return when a game's latest successful run was queued, or 0. No run has read the shards made since."""
+    runs = state.jobs.finished_for_game(game, "training")
+    return next((job.queued_at for job in runs if job.status is JobStatus.SUCCEEDED), 0.0)
 
 
 def is_auditable(ref: FileRef, now: float) -> bool:

@@ -6,6 +6,7 @@ match its listing and a job. Each copy records its producer, so that it can be d
 
 import asyncio
 import logging
+from collections import defaultdict
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -21,6 +22,7 @@ from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.transport.client.signed_calls import CallError
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.shard_manifest import ShardManifest
+from ringrift_core.units import HOUR_S
 
 LISTED_MAX = 2000  # a guest lists at most this many of its newest shards
 LIST_BYTES_MAX = 1000 * LISTED_MAX
@@ -29,7 +31,9 @@ LISTS_AT_ONCE = 32
 ALL_LISTS_S = 60.0
 # An own node archives a sample of the games: for backups, for distillation, and for after the last rental.
 ARCHIVE_BYTES_S = 125_000
-ARCHIVE_BURST_BYTES = 64_000_000  # about two million samples, which the last machines hand over
+ARCHIVE_BURST_BYTES = 64_000_000  # about two million samples
+# Guests that leave hand over this much more of each game per hour: its newest million samples, for the next rental.
+HANDOVER_BYTES = 32_000_000
 ARCHIVE_FILE_BYTES = 250_000  # each shard is charged at least this much, which limits the number of files
 ARCHIVE_FULL_DETAIL = "archive_full"  # the refusal of an offer has this detail if the archive is at its rate limit
 
@@ -49,11 +53,17 @@ class GuestShardSource:
         self._files = files
         self._node = files.node
         self._archive = TokenBucket(ARCHIVE_BYTES_S, ARCHIVE_BURST_BYTES)
+        self._handovers = defaultdict[str, TokenBucket](lambda: TokenBucket(HANDOVER_BYTES / HOUR_S, HANDOVER_BYTES))
 
-    @property
-    def is_archive_full(self) -> bool:
-        """Whether this node has archived as many shards as its rate limit allows for now."""
-        return not self._archive.fill_fraction(self._node.clock())
+    def is_archive_full(self, game: str, guest: str) -> bool:
+        """Whether this node has archived as many shards as its rate limits allow for now."""
+        return not self._choose_archive_budget(game, guest).fill_fraction(self._node.clock())
+
+    def _choose_archive_budget(self, game: str, guest: str) -> TokenBucket:
+        is_leaving = guest in self._files.live_nodes().draining
+        if is_leaving and self._handovers[game].fill_fraction(self._node.clock()):
+            return self._handovers[game]
+        return self._archive
 
     async def list_local(self, game: str | None, after: int) -> list[FileRef]:
         """Return this node's shards made at or after a time: its own, and its copies from guests that are gone."""
@@ -123,9 +133,9 @@ class GuestShardSource:
             return False
         # This node is the archive, whose intake is rate-limited.
         if not self._files.policy.is_audited_guest(self._node.name):
-            if self.is_archive_full:
+            if self.is_archive_full(ref.game, guest):
                 return False
-            self._archive.spend(max(ARCHIVE_FILE_BYTES, ref.size_bytes), now)
+            self._choose_archive_budget(ref.game, guest).spend(max(ARCHIVE_FILE_BYTES, ref.size_bytes), now)
         try:
             await self.fetch(_tag_with_guest(guest, ref), [guest])
         except (FetchError, StorageError) as error:

@@ -30,6 +30,7 @@ from p2p.exchange.replication.placement import (
     superseded_shards,
 )
 from p2p.exchange.replication.sync_progress import SyncPassTracker
+from p2p.exchange.retention.shard_retention import find_surplus_shards
 from p2p.exchange.transfer.parallel_download import FetchError
 from ringrift_core.errors import StorageError
 from ringrift_core.units import GB
@@ -164,10 +165,9 @@ class ShardReplicator:
         }
         self._table.missing = await asyncio.to_thread(find_unavailable_shards, silent_files, available, self._replaced)
 
-    @property
-    def is_archive_full(self) -> bool:
-        """Whether the offers of audited guests are refused for now."""
-        return self._guest_shards.is_archive_full
+    def is_archive_full(self, game: str, guest: str) -> bool:
+        """Whether the shards of a game that an audited guest offers are refused for now."""
+        return self._guest_shards.is_archive_full(game, guest)
 
     async def accept_shard_offer(self, ref: FileRef, holder: str) -> bool:
         """Fetch a shard that another node has just written. Returns whether this node now has it."""
@@ -222,7 +222,16 @@ class ShardReplicator:
         usable = self._drop_blocked_guests(holders)
         wanted = [ref for ref in wanted if ref.stem not in superseded_stems and ref.sha256 in usable]
         wanted = [ref for ref in wanted if ref.sha256 not in self._table.rejected]
-        return [ref for ref in wanted if ref.at > self._table.deleted_until.get(ref.game, -1)]
+        wanted = [ref for ref in wanted if ref.at > self._table.deleted_until.get(ref.game, -1)]
+
+        # An old shard that its producer has set aside needs no further copy.
+        orphans = {ref.sha256 for ref in wanted if not any(held.own for _, held in holders[ref.sha256])}
+        if not orphans:
+            return wanted
+        known = {sha256: holdings[0][1] for sha256, holdings in holders.items()}
+        known |= {ref.sha256: ref for ref in local_refs}
+        surplus = orphans.intersection(ref.sha256 for ref in find_surplus_shards([*known.values()], self._node.state))
+        return [ref for ref in wanted if ref.sha256 not in surplus]
 
     def _fit_to_quota(
         self, local_refs: Iterable[FileRef], wanted: Iterable[FileRef], holders: Holders, alive: LiveNodes

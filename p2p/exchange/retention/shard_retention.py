@@ -2,22 +2,30 @@
 
 Only games that training no longer needs are deleted: first those that other nodes hold too, and oldest first. They
 still count in the state's totals. An audited guest is not an archive: it deletes shards as soon as they leave the
-replay window, and newer copies too if its disk is small.
+replay window, and newer ones too if its disk is small.
+
+A GPU writes 30,000 shards a day, and counting, listing and building a window take time for each. So an own node lists
+only its newest LISTED_SAMPLES and what training needs. It sets the others aside until the disk is full.
 """
 
 import asyncio
 import logging
 import shutil
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from pathlib import Path
 from types import MappingProxyType
 
 from managers.files.file_ref import FileRef
+from managers.files.old_shards import OldShard, list_old_shards
+from managers.files.shard_table import remove_shard
 from managers.local_node import LocalNode
 from managers.runtime.condition import ConditionType
 from managers.runtime.duties import DutySpec
 from managers.runtime.every import periodic_service
+from managers.state.cluster_state import ClusterState
 from p2p.exchange.audits.shard_acceptance import replay_window_start
 from p2p.exchange.context import FileExchangeContext
+from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.training.replay_window.window_size import reachable_samples
 from ringrift_core.units import GB
 
@@ -26,6 +34,7 @@ POLL_TIMEOUT_S = 600.0
 SPARE_GB = 3.0  # free space that is kept above `node.disk_floor_gb`, where the node would stop working
 FREED_GB = 2.0  # this much more is freed, so that not every pass deletes a few files
 WINDOWS = 2.0  # this many times the present replay window is kept, because the window grows
+LISTED_SAMPLES = 100_000_000  # about 3 GB in 1,700 full shards
 DEADLINE_S = 1800.0
 GAME_RETENTION = DutySpec(
     "game_retention",
@@ -56,18 +65,23 @@ class ShardRetention:
         if self._files.policy.is_audited_guest(self._node.name):
             await self._evict_shards_as_guest(shortage)
             return
-        if shortage <= 0:
-            return
 
         local_refs = await self._files.table.list_shards()
         listed = self._files.peers.holders_by_digest("shard")
+        if surplus := await asyncio.to_thread(find_surplus_shards, local_refs, self._node.state):
+            # A copy stays while its producer lists the shard, because that node may still wait to see the copy.
+            awaited = {sha256 for sha256, holdings in listed.items() if any(ref.own for _, ref in holdings)}
+            await asyncio.to_thread(self._files.table.set_aside, [ref for ref in surplus if ref.sha256 not in awaited])
+            local_refs = await self._files.table.list_shards()
+        copied_bytes = sum(ref.size_bytes for ref in local_refs if not ref.own)
+        shortage -= await asyncio.to_thread(self._delete_shards_set_aside, copied_bytes, shortage)
+        if shortage <= 0:
+            return
+
         elsewhere = {sha256 for sha256, holdings in listed.items() if not self._node.state.is_guest(holdings[0][0])}
         chosen = list[FileRef]()
         bytes_to_free = shortage + FREED_GB * GB
-        learners = [self._node.state.learner(game) for game in {shard.game for shard in local_refs}]
-        samples_made = {learner.game: learner.total_data.rows for learner in learners}
-        new_samples = {learner.game: learner.untrained_data.rows for learner in learners}
-        for ref in find_expired_shards(local_refs, elsewhere, samples_made, new_samples):
+        for ref in _find_expired_in_cluster(local_refs, self._node.state, elsewhere):
             if bytes_to_free <= 0:
                 break
             chosen.append(ref)
@@ -81,6 +95,17 @@ class ShardRetention:
             if not freed_bytes:
                 self._duty.record_failure("the disk is nearly full, and no old shard could be deleted")
 
+    def _delete_shards_set_aside(self, copied_bytes: int, shortage: int) -> int:
+        """Delete the oldest copies beyond `exchange.shards_gb`, and more if the disk is full. Returns the bytes."""
+        folder = self._node.folder
+        games = list(map(str, CONFIG_KEYS))
+        copies = list_old_shards(map(folder.fetched_shards, games))
+        excess = copied_bytes + sum(copy.size_bytes for copy in copies) - self._node.settings.exchange.shards_gb * GB
+        if shortage <= 0:
+            return _delete_first(copies, excess)
+        own = list_old_shards(map(folder.shards, games))
+        return _delete_first(sorted(copies + own), shortage + FREED_GB * GB)
+
     async def _evict_shards_as_guest(self, shortage: int) -> None:
         table = self._files.table
         state = self._node.state
@@ -90,18 +115,50 @@ class ShardRetention:
         starts = {game: replay_window_start(state, game, self._node.name) for game in {ref.game for ref in local_refs}}
         unused = [ref for ref in local_refs if ref.game not in games_in_training or ref.at < starts[ref.game]]
         chosen = choose_guest_evictions(unused, starts, shortage)
+        if shortage > sum(ref.size_bytes for ref in chosen):  # while a run is stuck, the start of the window is too
+            own_refs = [ref for ref in local_refs if ref.own and ref.at >= starts[ref.game]]
+            chosen += _find_expired_in_cluster(own_refs, state)
         await asyncio.to_thread(table.delete, chosen)
         if recent_count := sum(ref.at >= starts[ref.game] for ref in chosen):
-            logger.warning(
-                "SHARD_RETENTION: the disk is nearly full; deleting %d copies of recent shards", recent_count
-            )
+            logger.warning("SHARD_RETENTION: the disk is nearly full; deleting %d recent shards", recent_count)
+
+
+def _delete_first(shards: Iterable[OldShard], wanted_bytes: float) -> int:
+    """Delete shards in their order until enough bytes are freed, and return how many were."""
+    freed_bytes = 0
+    for shard in shards:
+        if freed_bytes >= wanted_bytes:
+            break
+        remove_shard(Path(shard.arrays))
+        freed_bytes += shard.size_bytes
+    return freed_bytes
+
+
+def find_surplus_shards(refs: Sequence[FileRef], state: ClusterState) -> list[FileRef]:
+    """Return the shards that are neither among the newest LISTED_SAMPLES nor needed for training."""
+    beyond = set[str]()
+    samples = 0
+    for ref in sorted(refs, key=lambda shard: shard.newest_first_key):
+        if samples >= LISTED_SAMPLES:
+            beyond.add(ref.sha256)
+        samples += ref.rows
+    return [ref for ref in _find_expired_in_cluster(refs, state) if ref.sha256 in beyond] if beyond else []
+
+
+def _find_expired_in_cluster(
+    refs: Sequence[FileRef], state: ClusterState, elsewhere: Collection[str] = ()
+) -> list[FileRef]:
+    learners = [state.learner(game) for game in {ref.game for ref in refs}]
+    samples_made = {learner.game: learner.total_data.rows for learner in learners}
+    new_samples = {learner.game: learner.untrained_data.rows for learner in learners}
+    return find_expired_shards(refs, elsewhere, samples_made, new_samples)
 
 
 def choose_guest_evictions(mine: Iterable[FileRef], starts: Mapping[str, float], shortage: int) -> list[FileRef]:
     """Choose the shards that an audited guest deletes. `starts` has the start of each game's replay window.
 
     All shards from before the window go, and then the oldest copies until `shortage` bytes are freed. The guest's own
-    shards in the window always stay.
+    shards in the window stay.
     """
     chosen = list[FileRef]()
     for ref in sorted(mine, key=lambda shard: (shard.at >= starts[shard.game], shard.at)):

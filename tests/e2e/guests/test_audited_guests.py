@@ -135,7 +135,8 @@ def test_the_last_machine_hands_over_as_much_as_the_archive_takes(tmp_path, monk
         assert len(world[OWNER].shards()) == archived
         assert world.mesh.state.learner(GAME).total_data.games == 20
 
-    monkeypatch.setattr(shard_source, "ARCHIVE_BURST_BYTES", burst * shard_source.ARCHIVE_FILE_BYTES)
+    monkeypatch.setattr(shard_source, "ARCHIVE_BURST_BYTES", shard_source.ARCHIVE_FILE_BYTES)
+    monkeypatch.setattr(shard_source, "HANDOVER_BYTES", (burst - 1) * shard_source.ARCHIVE_FILE_BYTES)
     run(tmp_path, test, (OWNER, A))
 
 

@@ -14,8 +14,17 @@ from p2p.training.ddp_invitation import DdpInvitation
 from p2p.training.protocol import WeightsRef
 from ringrift_core.jobs.ddp.group_messages import ENDPOINT_FILE, GroupEndpoint
 from ringrift_core.training.run_files.run_folder import WINDOW_FILE
-from tests.support.builders.cluster_state import GAME, OTHER_GAME, START, canary, selfplay
-from tests.support.nodes.exchange_node import INVITED, INVITED_2, RENTED, digests, fake_file, fake_shard, write_file
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, START, A, B, canary, selfplay
+from tests.support.nodes.exchange_node import (
+    INVITED,
+    INVITED_2,
+    RENTED,
+    RENTED_2,
+    digests,
+    fake_file,
+    fake_shard,
+    write_file,
+)
 from tests.support.nodes.shared_runs import FIRST_RUN, hold_run_copy, start_helper, start_shared_run
 
 NEW, OLD, OLDEST = fake_shard(1), fake_shard(2), fake_shard(3)
@@ -44,6 +53,17 @@ def test_a_new_run_gets_verified_shards_and_unless_it_distills_those_of_audited_
     fetch(node, job)
     assert node.stored_shards() == (digests(NEW) if is_distillation else digests(NEW, OLD))
     assert bool(node.peers["b"].bodies(f"GET /cluster/runs/{job.id}")) != is_distillation
+
+
+def test_a_run_takes_no_rented_games_from_the_archive_that_are_older_than_its_window(build_node):
+    node = build_node(RENTED_2, "a", RENTED)
+    node.cluster.train_net(A)
+    node.count_games(RENTED, START, rows=1_000_000)
+    node.cluster.train_net(B, rows_made=1_000_000)
+    recent, stale, owners = fake_shard(1), fake_shard(5000), fake_shard(5001)
+    node.peers["a"].hold(owners, *(shard.listed(own=False, guest=RENTED) for shard in (recent, stale)))
+    chosen, _ = node.run(node.files.inputs.fetch_replay_window(GAME))
+    assert digests(*chosen) == digests(recent, owners)
 
 
 def test_a_run_does_not_start_with_too_few_games_and_withdrawn_ones_do_not_count(build_node):

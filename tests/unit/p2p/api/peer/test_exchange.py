@@ -17,7 +17,9 @@ async def test_an_offer_is_refused_unless_it_is_a_shard_that_fits(kind, is_full)
     async def accept(*_):
         return not is_full
 
-    client = DirectClient(shard_copy_handlers(SimpleNamespace(accept_shard_offer=accept, is_archive_full=is_full)))
+    client = DirectClient(
+        shard_copy_handlers(SimpleNamespace(accept_shard_offer=accept, is_archive_full=lambda *_: is_full))
+    )
     ref = {"kind": kind, "game": GAME, "sha256": A, "size_bytes": 1, "chunks": A, "at": 1, "own": True}
     response = await client.json("POST /cluster/shards", ref, 409, sender="n1")
     assert bool(response["error"]["details"]) == is_full

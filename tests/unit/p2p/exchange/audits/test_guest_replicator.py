@@ -9,7 +9,7 @@ from p2p.exchange.audits import guest_replicator
 from p2p.exchange.audits.guest_replicator import ARCHIVE_S, ATTEMPTS_MAX, RETRY_S
 from p2p.transport.client.signed_calls import UnreachableError
 from tests.support.builders.cluster_state import START, A, B
-from tests.support.nodes.exchange_node import RENTED, RENTED_2, RENTED_3, digests, fake_shard, refusal
+from tests.support.nodes.exchange_node import RENTED, RENTED_2, RENTED_3, SHARD_BYTES, digests, fake_shard, refusal
 
 NEW, OLD, OLDEST = fake_shard(1), fake_shard(2), fake_shard(3)
 OFFER = "POST /cluster/shards"
@@ -48,6 +48,21 @@ def test_a_large_shard_delays_the_next_one_to_the_archive(build_node, monkeypatc
     assert node.duty("guest_replication").last_success_at == node.clock()
 
 
+def test_a_fast_guest_copies_within_a_budget_and_before_it_leaves_all_that_no_run_has_read(build_node, monkeypatch):
+    monkeypatch.setattr(guest_replicator, "COPY_BURST_BYTES", SHARD_BYTES)
+    monkeypatch.setattr(guest_replicator, "COPY_BYTES_S", 0)
+    node = build_node(RENTED, RENTED_2)
+    node.cluster.train_net(A)
+    newest, unread = fake_shard(-2), fake_shard(-1)
+    node.store(newest, unread, OLD)
+    assert replicate(node) == {RENTED_2: [newest.sha256]}
+    node.store(fake_shard(-3))
+    assert replicate(node) == {}
+    assert not node.duty("guest_replication").last_error
+    node.cluster.do(Drain(node=RENTED))
+    assert replicate(node) == {RENTED_2: [fake_shard(-3).sha256, unread.sha256]}
+
+
 def test_shards_are_copied_again_when_their_holder_drains(build_node):
     node = build_node(RENTED, RENTED_2, RENTED_3)
     node.store(NEW)
@@ -77,7 +92,7 @@ def test_a_leaving_guest_waits_until_its_shards_are_copied_and_counted(build_nod
     assert flush(node) == digests(NEW, OLD)
     assert node.files.replicator.wake.is_set()
     assert node.files.table.announced == {NEW.ref.stem, OLD.ref.stem}
-    assert replicate(node)["a"] == [NEW.sha256]
+    assert replicate(node) == {RENTED_2: [NEW.sha256, OLD.sha256], "a": [NEW.sha256, OLD.sha256]}
     assert flush(node) == digests(NEW)
     node.count_games(RENTED, NEW.ref.at)
     assert flush(node) == set()
@@ -88,6 +103,7 @@ def test_the_last_guest_hands_over_to_the_leader_unless_its_archive_is_full(buil
     node.store(NEW, OLD, OLDEST)
     node.count_games(RENTED, START)
     node.peers["a"].routes[OFFER] = refusal(archive_full=True)
+    assert flush(node) == digests(NEW, OLD, OLDEST)
     replicate(node)
     assert flush(node) == set()
     assert replicate(node) == {}

@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.state.commands import Cancel
+from managers.state.commands import Cancel, Drain
 from p2p.exchange.audits import shard_source
 from p2p.exchange.audits.shard_source import ARCHIVE_FILE_BYTES
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, START, selfplay
@@ -58,6 +58,18 @@ def test_only_own_nodes_limit_the_rate_of_copies(build_node, monkeypatch, name, 
     node.start_job(selfplay(), RENTED)
     assert offer(node, NEW)
     assert offer(node, OLD) != is_limited
+
+
+def test_a_leaving_guest_hands_over_some_shards_of_each_game_although_the_archive_is_full(build_node, monkeypatch):
+    monkeypatch.setattr(shard_source, "ARCHIVE_BURST_BYTES", ARCHIVE_FILE_BYTES)
+    monkeypatch.setattr(shard_source, "HANDOVER_BYTES", ARCHIVE_FILE_BYTES)
+    node = build_node("a", RENTED)
+    for game in (GAME, OTHER_GAME):
+        node.start_job(selfplay(game=game), RENTED)
+    assert [offer(node, NEW), offer(node, OLD)] == [True, False]
+    node.cluster.do(Drain(node=RENTED))
+    assert [offer(node, OLD), offer(node, OLDEST)] == [True, False]
+    assert offer(node, fake_shard(1, game=OTHER_GAME))
 
 
 def test_a_guest_that_was_cut_off_may_continue_its_last_job(build_node):

@@ -8,10 +8,12 @@ from types import SimpleNamespace
 import pytest
 
 from managers.files.file_ref import FileRef
+from managers.files.old_shards import list_old_shards
 from managers.files.shard_table import ShardTable
 from managers.machine.node_folder import NodeFolder
 from managers.state.commands import ReportSelfplayCount
 from managers.state.records.learners import SelfplayCount
+from p2p.backup.contents import list_files
 from p2p.exchange.retention import shard_retention
 from p2p.exchange.retention.shard_retention import ShardRetention, disk_shortage_bytes, find_expired_shards
 from ringrift_core.config.node_section import NodeSettings
@@ -126,3 +128,53 @@ def test_an_audited_guest_keeps_uncounted_shards_and_the_copies_that_it_trains_o
     node.jobs.training_jobs = []
     node.run(ShardRetention(node.files).run_pass())
     assert node.stored_shards() == digests(uncounted)
+
+
+def test_an_audited_guest_with_a_full_disk_keeps_only_two_windows_of_its_own_shards(build_node):
+    node = build_node(RENTED)
+    shards = [fake_shard(age_s, rows=ROWS) for age_s in range(3)]
+    node.store(*shards)
+    node.count_games(RENTED, START)
+    node.files.table.mark_replicated(shard.ref.stem for shard in shards)
+    node.run(ShardRetention(node.files).run_pass())
+    assert node.stored_shards() == digests(*shards)
+    node.free_bytes = 0
+    node.run(ShardRetention(node.files).run_pass())
+    assert node.stored_shards() == digests(shards[0])
+
+
+def list_set_aside(node):
+    folders = node.folder.shards(GAME), node.folder.fetched_shards(GAME)
+    return {Path(shard.arrays).stem for shard in list_old_shards(folders)}
+
+
+def test_old_shards_are_set_aside_once_they_count_and_deleted_first_when_the_disk_is_full(build_node, monkeypatch):
+    monkeypatch.setattr(shard_retention, "LISTED_SAMPLES", 2 * ROWS)
+    node = build_node("a")
+    *newest, old = (fake_shard(age_s, rows=ROWS) for age_s in range(3))
+    node.store(*newest, old)
+    node.run(ShardRetention(node.files).run_pass())
+    assert list_set_aside(node) == set()
+
+    counts = node.files.table.index_and_count(GAME, is_alone=True)
+    node.run(ShardRetention(node.files).run_pass())
+    assert (node.stored_shards(), list_set_aside(node)) == (digests(*newest), {old.ref.stem})
+    assert node.files.table.index_and_count(GAME, is_alone=True).total.samples == counts.total.samples == 3 * ROWS
+    assert f"{old.ref.stem}.npz" in {file.path.name for file in list_files(node.folder)}, "a backup has it"
+
+    node.free_bytes += disk_shortage_bytes(node) - SHARD_BYTES
+    node.run(ShardRetention(node.files).run_pass())
+    assert (node.stored_shards(), list_set_aside(node)) == (digests(*newest), set())
+
+
+def test_a_copy_is_set_aside_after_its_original_within_the_quota_and_is_not_fetched_again(build_node, monkeypatch):
+    monkeypatch.setattr(shard_retention, "LISTED_SAMPLES", ROWS)
+    node = build_node("a", "b", exchange={"shards_gb": 3.5 * SHARD_BYTES / 1e9})
+    newest, awaited, *old = (fake_shard(age_s, rows=ROWS) for age_s in range(4))
+    node.store(newest, awaited, *old, own=False)
+    node.peers["b"].hold(awaited, *(shard.listed(own=False) for shard in old))
+    node.run(node.files.peers.refresh())
+    node.run(ShardRetention(node.files).run_pass())
+    assert node.stored_shards() == digests(newest, awaited)
+    assert len(list_set_aside(node)) == 1
+    assert node.run(node.files.shards.fetch_missing()) == 0
