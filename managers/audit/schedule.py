@@ -6,7 +6,7 @@ sample must *confirm* the fault: on one of the cluster's own nodes, or on two gu
 single faulty auditor cannot stop an honest machine.
 """
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from typing import Annotated
@@ -27,7 +27,11 @@ from ringrift_core.audit.cheat_detection import (
     LowCoverageDetector,
 )
 
-INTERVAL_S = 120.0  # time between two screenings of a guest
+# Time between two screenings of a guest. A replay window holds ten minutes of a GPU's play or more, and a faulty one is
+# stopped within a tenth of that (tests/sim/test_audit_power.py).
+INTERVAL_S = 20.0
+CROWD = 10  # where more guests than this play one game, none of them plays a tenth of its window
+CROWD_INTERVAL_S = 120.0
 SCREENED_GAMES = 32  # largest sample of a screening; a faulty machine raises the alarm within about ten games
 # Largest share of a trusted guest's new games that is screened; it costs a slow machine 2.5 % of its time.
 SCREENED_SHARE = 1 / 8
@@ -101,6 +105,7 @@ class _UnconfirmedAuditAlarm:
 class _GuestAuditHistory:
     due_at: float
     checked_at: float  # when the guest's games were last checked, or it last had no selfplay
+    interval_s: float = 0.0  # between the latest audit and the next screening
     screened_until: float = 0.0
     rows: int = 0  # samples that screenings have compared
     chart: CusumChart = field(default_factory=CusumChart)
@@ -137,7 +142,7 @@ class AuditSchedule:
                 due.append((guest, history))
         due.sort(key=lambda entry: (entry[1].alarm is None, entry[1].due_at))
 
-        # Rank the auditors: GPUs first, and equal guests in random order.
+        # Rank the auditors. Audits search on a core, and machines with GPUs have the most idle ones.
         members = state.members
         peers = [node for node in sorted(audited) if not members[node].draining and self._guests[node].alarm is None]
         own_nodes = [node for node in members if node in alive and not members[node].is_guest]
@@ -147,6 +152,7 @@ class AuditSchedule:
 
         # Give each due guest an auditor that is not busy.
         busy = {audit.auditor for audit in self._running.values()}
+        players = Counter(game for node, games in games_by_node.items() if node in audited for game in games)
         started = list[AuditAssignment]()
         for guest, history in due[: RUNNING_MAX - len(self._running)]:
             auditors = [node for node in self._eligible_auditors(guest, peers, own_nodes, now) if node not in busy]
@@ -156,6 +162,8 @@ class AuditSchedule:
                     (node for node in auditors if not games.isdisjoint(games_by_node.get(node, ()))), auditors[0]
                 )
                 busy.add(auditor)
+                is_in_crowd = bool(games) and all(players[game] > CROWD for game in games)
+                history.interval_s = CROWD_INTERVAL_S if is_in_crowd else INTERVAL_S
                 request = _build_request(guest, history, now)
                 self._running[guest] = AuditAssignment(auditor, request, now, auditor in own_nodes)
                 started.append(self._running[guest])
@@ -171,7 +179,7 @@ class AuditSchedule:
         if history is None:
             return ""
 
-        history.due_at = audit.started_at + INTERVAL_S
+        history.due_at = audit.started_at + history.interval_s
         history.error = result.error
         history.coverage = history.coverage.with_games(result.games, result.auditable)
         if not result.compared.rows and not result.invalid:
@@ -199,6 +207,10 @@ class AuditSchedule:
             history.chart = CusumChart()
         return ""
 
+    def has_open_alarm(self, guest: str) -> bool:
+        """Whether a guest awaits a confirmation."""
+        return guest in self._guests and self._guests[guest].alarm is not None
+
     def extend_deadlines(self, pause_s: float) -> None:
         """Extend all deadlines by a time in which the leader was asleep."""
         for history in self._guests.values():
@@ -220,16 +232,19 @@ class AuditSchedule:
 
     def _eligible_auditors(self, guest: str, peers: Sequence[str], own_nodes: Sequence[str], now: float) -> list[str]:
         """Return the nodes that may audit a guest next. Own nodes are used only if no other guest can do it."""
+        rested_own_nodes = [node for node in own_nodes if self._rests_until.get(node, 0.0) <= now]
         alarm = self._guests[guest].alarm
         if alarm is None:
             eligible = [peer for peer in peers if peer != guest]
+        elif len(alarm.confirmed_by.union(peers)) < QUORUM:  # the guests cannot confirm it, so do not wait for them
+            return rested_own_nodes
         else:
             eligible = [
                 peer for peer in peers if peer not in alarm.confirmed_by and self._guests[peer].rows >= TRUSTED_SAMPLES
             ]
         if eligible or (alarm is not None and now - alarm.opened_at < QUORUM_WAIT_S):
             return eligible
-        return [node for node in own_nodes if self._rests_until.get(node, 0.0) <= now]
+        return rested_own_nodes
 
 
 def _build_request(guest: str, history: _GuestAuditHistory, now: float) -> AuditRequest:

@@ -41,6 +41,7 @@ class AuditDispatcher:
         self._node = files.node
         self._auditor = auditor
         self._schedule = AuditSchedule(np.random.default_rng())
+        self._alarm = asyncio.Event()  # starts a confirmation without waiting for the next pass
         self._verified_at = 0.0  # the start of the latest audit that checked games
         self._scheduled_at = self._node.clock()
         self._duty = self._node.duties.register(VERIFICATION, DEADLINE_S, is_pending=self._has_unverified_games)
@@ -86,7 +87,7 @@ class AuditDispatcher:
             self.start_due_audits(tasks)
 
         async with asyncio.TaskGroup() as tasks:
-            await every(PASS_S, run_pass, timeout_s=CALL_S, beat=beat)
+            await every(PASS_S, run_pass, timeout_s=CALL_S, beat=beat, wake=self._alarm)
 
     async def _run_and_record_audit(self, audit: AuditAssignment) -> None:
         guest = audit.request.guest
@@ -97,6 +98,8 @@ class AuditDispatcher:
             fault = self._schedule.record_result(audit, result, self._node.clock())
 
         if result.compared.rows or result.invalid:
+            if self._schedule.has_open_alarm(guest):
+                self._alarm.set()
             self._verified_at = audit.started_at
             self._duty.record_success()
         elif result.error:

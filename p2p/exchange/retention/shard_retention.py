@@ -34,7 +34,8 @@ POLL_TIMEOUT_S = 600.0
 SPARE_GB = 3.0  # free space that is kept above `node.disk_floor_gb`, where the node would stop working
 FREED_GB = 2.0  # this much more is freed, so that not every pass deletes a few files
 WINDOWS = 2.0  # this many times the present replay window is kept, because the window grows
-LISTED_SAMPLES = 100_000_000  # about 3 GB in 1,700 full shards
+LISTED_SAMPLES = 60_000_000  # 1,000 full shards
+LISTED_WINDOWS = 1.25  # less than WINDOWS, because setting shards aside loses nothing
 DEADLINE_S = 1800.0
 GAME_RETENTION = DutySpec(
     "game_retention",
@@ -142,16 +143,17 @@ def find_surplus_shards(refs: Sequence[FileRef], state: ClusterState) -> list[Fi
         if samples >= LISTED_SAMPLES:
             beyond.add(ref.sha256)
         samples += ref.rows
-    return [ref for ref in _find_expired_in_cluster(refs, state) if ref.sha256 in beyond] if beyond else []
+    expired = _find_expired_in_cluster(refs, state, windows=LISTED_WINDOWS) if beyond else []
+    return [ref for ref in expired if ref.sha256 in beyond]
 
 
 def _find_expired_in_cluster(
-    refs: Sequence[FileRef], state: ClusterState, elsewhere: Collection[str] = ()
+    refs: Sequence[FileRef], state: ClusterState, elsewhere: Collection[str] = (), windows: float = WINDOWS
 ) -> list[FileRef]:
     learners = [state.learner(game) for game in {ref.game for ref in refs}]
     samples_made = {learner.game: learner.total_data.rows for learner in learners}
     new_samples = {learner.game: learner.untrained_data.rows for learner in learners}
-    return find_expired_shards(refs, elsewhere, samples_made, new_samples)
+    return find_expired_shards(refs, elsewhere, samples_made, new_samples, windows)
 
 
 def choose_guest_evictions(mine: Iterable[FileRef], starts: Mapping[str, float], shortage: int) -> list[FileRef]:
@@ -178,6 +180,7 @@ def find_expired_shards(
     elsewhere: Collection[str],
     samples_made: Mapping[str, int],
     new_samples: Mapping[str, int] = MappingProxyType({}),
+    windows: float = WINDOWS,
 ) -> list[FileRef]:
     """Return the shards that are older than any training's window, in the order in which to delete them.
 
@@ -185,7 +188,7 @@ def find_expired_shards(
     and `new_samples` those that no run has read yet.
     """
     samples_to_keep = {
-        game: WINDOWS * reachable_samples(total, new_samples.get(game, 0)) for game, total in samples_made.items()
+        game: windows * reachable_samples(total, new_samples.get(game, 0)) for game, total in samples_made.items()
     }
     newest_first = sorted(mine, key=lambda shard: shard.newest_first_key)
     expired_refs = list[FileRef]()

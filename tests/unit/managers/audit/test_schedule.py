@@ -4,6 +4,8 @@ import numpy as np
 import pytest
 
 from managers.audit.schedule import (
+    CROWD,
+    CROWD_INTERVAL_S,
     HISTORY_S,
     INTERVAL_S,
     OVERDUE_S,
@@ -45,9 +47,10 @@ class Fleet:
         return self
 
 
-def test_every_guest_is_screened_by_another_at_a_fixed_rate():
-    fleet = Fleet(10).run(10 * INTERVAL_S, lambda _: HONEST)
-    assert 90 <= len(fleet.audits) <= 100
+@pytest.mark.parametrize(("count", "interval_s"), [(CROWD, INTERVAL_S), (CROWD + 1, CROWD_INTERVAL_S)])
+def test_every_guest_is_screened_by_another_and_less_often_among_many_players(count, interval_s):
+    fleet = Fleet(count).run(10 * interval_s, lambda _: HONEST)
+    assert 9 * count <= len(fleet.audits) <= 10 * count
     assert all(it.auditor not in {"owner", it.request.guest} for it in fleet.audits)
     assert not fleet.stopped
 
@@ -61,7 +64,7 @@ def test_a_machine_that_disagrees_with_all_others_is_the_only_one_stopped(count,
 
 @pytest.mark.parametrize("count", [2, 3, 10])
 def test_an_auditor_that_plays_well_and_accuses_everybody_stops_nobody(count):
-    assert not Fleet(count).run(7200, lambda it: AuditResult(invalid="no") if it.auditor == FIRST else HONEST).stopped
+    assert not Fleet(count).run(1200, lambda it: AuditResult(invalid="no") if it.auditor == FIRST else HONEST).stopped
 
 
 def test_an_own_node_rests_after_slow_audits():
@@ -125,8 +128,14 @@ def test_a_guest_that_has_passed_is_screened_on_a_share_of_its_new_games():
     assert (second.after, second.share) == (START, SCREENED_SHARE)
 
 
-def test_an_own_node_confirms_an_invalid_shard_after_waiting_for_trusted_guests():
+def test_an_own_node_confirms_at_once_if_there_are_too_few_guests():
     audits = Audits(make_member(RENTAL_1))
+    audits.finish(FAULTY)
+    assert [audit.auditor for audit in audits.start()] == ["owner"]
+
+
+def test_an_own_node_confirms_an_invalid_shard_after_waiting_for_trusted_guests():
+    audits = Audits(make_member(RENTAL_1), make_member(RENTAL_2))
     invalid = AuditResult(invalid="it does not replay", shard=A)
     screening, fault = audits.finish(invalid)
     assert (fault, audits.start(QUORUM_WAIT_S - 1)) == ("", [])
