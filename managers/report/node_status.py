@@ -298,6 +298,7 @@ class _GameStatusBuilder:
             phase="learning" if learner.has_learning_started else "bootstrap",
             champion=_build_champion_status(state, learner),
             current=learner.current,
+            size=learner.nets[learner.current].arch if learner.current in learner.nets else None,
             selfplay_with=self._selfplay_player(game),
             candidates=_recent_candidates(learner),
             nets=len(learner.nets),

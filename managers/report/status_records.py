@@ -109,6 +109,7 @@ class GameStatus(StateRecord):
     champion: ChampionStatus | None
     champions: int  # the number of champions so far, including those that were rolled back
     current: str | None  # the net that plays selfplay
+    size: str | None = None  # of that net
     selfplay_with: str  # that net or, before there is one, the built-in player
     candidates: tuple[CandidateStatus, ...]  # the latest first
     nets: int
