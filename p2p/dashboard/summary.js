@@ -59,7 +59,7 @@ const plain = (text) => text.replaceAll(' %', '%');
 
 /** Until a net has been tested, the progress is the headline. `children` choose the period. */
 export function Summary({ summary, note, children }) {
-  const { strength, progress, cost } = summary;
+  const { strength, progress, compute, cost } = summary;
   const lead = progress && summary.games.every((game) => !game.is_tested) ? progress : strength;
   const hasCost = cost.stage !== 'none' || cost.dollars !== 0;
   return html`<div class="summary-lead">
@@ -67,6 +67,7 @@ export function Summary({ summary, note, children }) {
     </div>
     ${progress && (lead !== progress || progress.command) && html`<p class="s summary-progress">${lead !== progress
       && `${progress.text} ${progress.detail}`} <${Command} statement=${progress} /></p>`}
+    ${compute && html`<p class="s summary-progress">Compute · ${plain(compute.text)}</p>`}
     <div class="answers ${hasCost ? 'with-cost' : ''}">${hasCost && html`<${Cost} cost=${cost} />`}<${NextStep}
       recommendation=${summary.recommendation} note=${note} /></div>`;
 }

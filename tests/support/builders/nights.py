@@ -194,6 +194,9 @@ def spent_budget(now: float = MORNING) -> Night:
     """Most games were still gaining when the budget ran out."""
     night = Night(now)
     _train_with_mixed_results(night)
+    core_seconds = {"selfplay": 170_000, "training": 20_000, "tests": 50_000}
+    for game, learner in night.learners.items():
+        night.learners[game] = learner.model_copy(update={"core_seconds": core_seconds})
     night.spend(49.2)
     night.ledger = night.ledger.model_copy(update={"exhausted_budget": 50.0})
     return night
