@@ -139,7 +139,7 @@ export function Play({ place: [id], status, say }) {
   const latest = game.plies.findLast(didSomething);
   const advice = hint?.game === game ? hint : null;
   const turns = listTurns(game);
-  const turn = turnBefore(game, total).filter((it) => didSomething(it) && it.text !== 'SW' && it.seat === game.to_move);
+  const turn = turnBefore(game, total).filter((it) => didSomething(it) && it.seat === game.to_move);
   const title = isOver ? `${titled(names[game.winner - 1])} won` : game.thinking
     ? `${titled(names[game.to_move - 1])} is thinking` : 'Your turn';
   const swapped = latest?.text === 'SW' ? `Sides were swapped: you now play ${COLOURS[person - 1]}. ` : '';

@@ -33,12 +33,17 @@ function distinctNames(seats) {
 export const findSwap = (game) => (Array.isArray(game.plies)
   ? game.plies.findIndex((ply, number) => ply.text === 'SW' && number >= (game.continued_at ?? 0)) : -1);
 
-/** "v14", "heuristic", by final seat. Equal players are told apart by their colours, unless they have swapped them. */
+/**
+ * "v14", "heuristic": by final seat in a recording, and by first seat in the row of a list.
+ * Equal players are told apart by their colours. Two can swap those, so they are numbered in the order in which they began.
+ */
 export function seatNames(game) {
   const hasSwapped = findSwap(game) >= 0;
+  const isColourKnown = Array.isArray(game.plies) && !hasSwapped;
   const isOwn = (index) => game.seats[index].name === 'person' && ownGames.has(game.id);
-  const names = distinctNames(game.seats).map((name, index) => (isOwn(index) ? `${hasSwapped ? name : COLOURS[index]} (you)` : name));
-  if (names.every((it) => it === names[0])) return hasSwapped ? ['player 2', 'player 1'] : COLOURS.slice(0, names.length);
+  const names = distinctNames(game.seats).map((name, index) => (isOwn(index) ? `${isColourKnown ? COLOURS[index] : name} (you)` : name));
+  if (names.length === 2 && names[0] === names[1]) return hasSwapped ? ['player 2', 'player 1'] : ['player 1', 'player 2'];
+  if (names.every((it) => it === names[0])) return COLOURS.slice(0, names.length);
   return names.map((name, seat) => (names.indexOf(name) === names.lastIndexOf(name) ? name
     : `${name} ${COLOURS[seat]}`));
 }

@@ -28,10 +28,10 @@ export function TurnSteps({ phase, done }) {
   </ol>`;
 }
 
-/** The plies of the turn that ply `number` belongs to, up to it. */
+/** The plies of the turn that ply `number` belongs to, up to it. A swap is not among them: the other player made it. */
 export function turnBefore(game, number) {
   const now = game.plies[number] ?? game.plies.at(-1);
-  const isSame = (ply) => ply.turn === now?.turn && ply.seat === now?.seat;
+  const isSame = (ply) => ply.turn === now?.turn && ply.seat === now?.seat && ply.text !== 'SW';
   let from = number;
   while (from > 0 && isSame(game.plies[from - 1])) from--;
   return game.plies.slice(from, number);

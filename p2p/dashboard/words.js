@@ -51,9 +51,9 @@ export function netVersion(net) {
 
 let givenNames = new Map(); // by digest
 
-/** Takes the names that users have given to nets from the rows of /models, so that every view can use them. */
+/** Takes the names of bundled nets, and those that users have given, from the rows of /models, so that every view can use them. */
 export function setNetNames(models) {
-  givenNames = new Map(models.filter((net) => net.name).map((net) => [net.sha256, net.name]));
+  givenNames = new Map(models.filter((net) => net.name || isBundled(net)).map((net) => [net.sha256, modelName(net)]));
 }
 
 /** The name that a user has given to a net, or else its version. */

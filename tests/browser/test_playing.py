@@ -1,6 +1,7 @@
 """A game on the page stays equal to the one on the node, is never lost, and can be played on a phone."""
 
 import asyncio
+import re
 
 from ringrift_core.game import Game
 from ringrift_core.play.annotated_replay import GameReplay
@@ -132,8 +133,27 @@ async def review_a_swap(page, prepared):
     ):  # fmt: skip
         await go(page, f"games/{place}")
         await page.until(shows(f"Next: {text}", ".say"))
+    assert not await page.js(shows("swaps sides", ".beside")), "the swap is not part of player 1's turn"
     await page.click("document.querySelector('.filter summary')")
     await page.until(shows("hex8_4p", ".filter [name=game]"))  # recorded, but not trained
+
+
+def as_selfplay_of_the_bundled_net(response, path):
+    answer = response.model_dump(mode="json", by_alias=True)
+    if path == "/games":
+        for row in answer["games"]:
+            row["seats"] = row["seats"][:1] * len(row["seats"])
+    elif path == "/models":
+        answer["models"][0] |= {"sha256": "e" * 64, "vs_bundled": {"opponent": "expert-v3", "games": 0}}
+    return answer
+
+
+async def list_selfplay(page, prepared):
+    prepared.changed = as_selfplay_of_the_bundled_net
+    await page.open(f"{prepared.url}#games/new")
+    await page.until(shows("expert-v3 against itself", ".index"))
+    results = await page.js("document.querySelector('.index').innerText")
+    assert re.search(r"_2p · player [12] won", results), "a row does not say whether the colours were swapped"
 
 
 def test_games_are_listed_played_on_a_phone_kept_in_step_recorded_and_credited():
@@ -141,5 +161,6 @@ def test_games_are_listed_played_on_a_phone_kept_in_step_recorded_and_credited()
         await play_on_a_phone(page, prepared)
         await resign(page, await catch_up(page, prepared))
         await review_a_swap(page, prepared)
+        await list_selfplay(page, prepared)
 
     browse(use)
