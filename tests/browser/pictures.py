@@ -20,12 +20,13 @@ OVERVIEW_SIZE = (1280, 728)  # ends above the command that names the data folder
 QUALITY = 80
 BYTES_MAX = 150_000
 CHOICES = 4  # that the search looked at, at least
-# A ply in the second half of a recorded game at which the search changed the net's mind most.
+# A ply in the middle third of a recorded game at which the search changed the net's mind most.
 PLY = """(() => {
   const { answers } = JSON.parse(document.getElementById('record').textContent);
   const games = Object.entries(answers).filter(([route, game]) => /^games\\/[^/]+$/.test(route) && game.plies);
-  const plies = games.flatMap(([route, { plies }]) => plies.slice(plies.length / 2).map((ply, index) =>
-    ({ place: `${route}/${index + Math.floor(plies.length / 2)}`, searched: ply.searched ?? [] })));
+  const plies = games.flatMap(([route, { plies }]) => plies
+    .map((ply, index) => ({ place: `${route}/${index}`, searched: ply.searched ?? [] }))
+    .slice(plies.length / 3, 2 * plies.length / 3));
   const doubt = ({ searched }) => Math.max(...searched.map(it => it.prior)) - searched[0].prior;
   return plies.filter(it => it.searched.length >= CHOICES).sort((a, b) => doubt(b) - doubt(a))[0]?.place;
 })()""".replace("CHOICES", str(CHOICES))
