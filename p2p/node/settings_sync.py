@@ -78,7 +78,7 @@ class SettingsSync:
         is_founder: Callable[[], bool],
         *,
         may_write: bool,
-        profile: str = "local",
+        profile: str,
     ) -> None:
         """Prepare to apply the `explicit` local values, which include those of the `profile`.
 

@@ -226,7 +226,7 @@ async def test_settings_are_pushed_as_soon_as_the_own_join_arrives(cluster, sour
     local, _ = cluster.create("a", {}, joined=False)
     listeners = []
     setattr(local.consensus, source, listeners.append)
-    sync = SettingsSync(local, {"seed": 3}, lambda: False, may_write=True)
+    sync = SettingsSync(local, {"seed": 3}, lambda: False, may_write=True, profile="local")
     async with run_services(sync.service):
         await asyncio.sleep(RETRY_S / 2)
         cluster.join("a", session=local.session)
