@@ -16,7 +16,7 @@ ifeq ($(MOVED)$(filter clean,$(MAKECMDGOALS)),yes)
 $(error this folder was renamed or moved; remove $(VENV) and run make again)
 endif
 
-.PHONY: demo test test-slow test-fast test-costs test-mutants check kernels tools javascript-tools system-packages soak-packages bench learn soak soak-short settings-soak experiment-soak backup-soak quiet-soak sync-soak gpu-sim hosts containers ddp night night-sim rent-soak laptop-soak environments fmt clean
+.PHONY: demo test test-slow test-fast test-costs test-mutants check kernels tools javascript-tools system-packages soak-packages bench learn soak soak-short settings-soak experiment-soak backup-soak quiet-soak sync-soak hosts containers ddp night night-sim rent-soak laptop-soak environments fmt clean
 
 demo: $(VENV)/run.stamp  ## three nodes on this machine until each has a champion, in a terminal until Ctrl-C; continues where it was stopped
 	$(BIN)/ringrift-p2p up --nodes 3 --profile demo --until-champion --stay --minutes 60 --data-dir $(OUT)/demo
@@ -132,10 +132,6 @@ soak: $(VENV)/dev.stamp  ## property tests with far more games, hostile bytes, a
 	$(BIN)/python -m tests.soak.planted_problems $(OUT)/dashboard/causes
 	rm -rf $(OUT)/killed-voters
 	$(BIN)/python -m tests.killer voters $(OUT)/killed-voters --kills 20 --writes 1000
-
-gpu-sim: $(VENV)/dev.stamp kernels  ## on an idle host: training and selfplay share a simulated GPU, on real nodes of three sizes
-	rm -rf $(OUT)/gpu-sim
-	$(BIN)/python -m tests.soak.gpu_sharing $(OUT)/gpu-sim --host-cpu
 
 backup-soak: $(VENV)/dev.stamp kernels  ## 100 backups while shards are merged and deleted; each is verified and restored
 	rm -rf $(OUT)/backups

@@ -110,7 +110,7 @@ class LocalNode:
         self.events = NodeEventPublisher(run.router, self.name, time.monotonic)
         self.leadership = Leadership(consensus, self.name, self.session)
         self.machine = LocalMachine(NodePause(run.clock))
-        gpus = GpuAllocator.of(settings, self.machine.gpus, self.machine.memory_bytes)
+        gpus = GpuAllocator(self.machine.gpus)
         self.jobs = JobManager(identity, settings, folder, launcher, self.proposer, self._on_job_report, gpus)
         self.membership = Membership(identity, settings, self.jobs, self.machine, self.leadership, gossip)
         self.installer = ModelInstaller(settings, folder)

@@ -35,7 +35,6 @@ from managers.deciders.voter_policy import VoterPolicy, describe_voter_shortage,
 from managers.exchange_port import FileExchange
 from managers.jobs.distillation import DistillationService, LocalTrainingRunner
 from managers.jobs.game_counts import COUNTING_DUTY
-from managers.jobs.gpu.occupancy import count_jobs_per_gpu
 from managers.jobs.offline_selfplay import NoQuorumSelfplay
 from managers.learning_loop import PASS_S, Decide, LearningLoop
 from managers.local_node import LocalNode
@@ -113,7 +112,8 @@ class Pipeline:
         self._damaged: tuple[Condition, ...] = ()  # the canonical files that failed the last check
 
         # this node's machine
-        self._resources = ResourceMonitor(settings.local, node.folder.root, create_gpu_probe())
+        gpu_probe = None if settings.local.uses_slurm else create_gpu_probe()  # Slurm allocates GPUs itself
+        self._resources = ResourceMonitor(settings.local, node.folder.root, gpu_probe)
         self.own_selfplay = NoQuorumSelfplay(node.jobs, node.machine, time.monotonic)
         self._own_training = LocalTrainingRunner(node.jobs, files.inputs, node, node.machine)
 
@@ -487,7 +487,8 @@ class Pipeline:
             node.events.publish_low_resources(machine.resources, str(node.folder.root))
 
     def _measure_resources(self) -> ResourceSnapshot:
-        return self._resources.measure(count_jobs_per_gpu(self.node.jobs, self.node.live_settings.for_own_jobs))
+        computing = (running for running in tuple(self.node.jobs.running.values()) if running.device)
+        return self._resources.measure({index for running in computing for index in running.gpus})
 
     async def _run_own_selfplay(self) -> None:
         await self.own_selfplay.start_or_stop_processes(self.node.state, self.consensus.write_problem, self._work)

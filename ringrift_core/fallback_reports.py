@@ -19,7 +19,6 @@ class ComputeFallback(StrEnum):
     PRECISION = "FullPrecision"
     BATCH = "SmallerBatch"
     KERNELS = "NoCudaKernels"
-    PRIORITY = "NoGpuPriority"
     ONE_GPU = "OneGpu"  # reported by the node, which grants the GPUs
 
     @property

@@ -225,7 +225,7 @@ def classify_gpu_time(
         yield WasteCause.DRAINING if member.draining else cause, 1.0
         return
 
-    # Jobs on standby or on cores take no GPU time.
+    # Jobs on cores take no GPU time.
     on_gpu = {name for device in (report.gpus.devices if report.gpus else ()) for name in device.jobs}
     started = [job for job in started if job.id in on_gpu] or started
     used_share = _gpu_utilization(member, report)

@@ -228,7 +228,6 @@ def reported_capacities(reports: Mapping[str, NodeReport]) -> dict[str, Reported
             memory_free_bytes=report.resources.memory_free_bytes,
             gpus=0 if report.gpus is None else report.resources.gpus,
             jobs=frozenset(running.job for running in report.jobs),
-            on_gpu=frozenset(job for device in (report.gpus.devices if report.gpus else ()) for job in device.jobs),
         )
         for node, report in reports.items()
         if report.resources is not None

@@ -192,7 +192,8 @@ class LearningWatchdog:
 
         scheduler = SelfplayScheduler(snapshot.settings)
         entry.is_pending = not scheduler.has_enough_bootstrap_games(snapshot.state, game, snapshot.now)
-        entry.is_blocked = is_busy and not is_playing
+        is_gpu_taken = any(job.gpus and job.status is JobStatus.RUNNING for job in snapshot.state.jobs.active.values())
+        entry.is_blocked = (is_busy or is_gpu_taken) and not is_playing  # a turn on a GPU may be hours away
 
     def _update_job_duty(
         self, snapshot: LearningWatchdogInputs, game: str, kind: str, active_jobs: Sequence[Job], *, is_due: bool

@@ -100,7 +100,7 @@ def build_gpu_reports(
     """Report each GPU of a node with its jobs. `granted` has the GPU indices of each job."""
     jobs_by_gpu: dict[int, list[str]] = {}
     for name, gpus in granted.items():
-        for gpu in dict.fromkeys(gpus):  # several processes of one selfplay job may share a GPU
+        for gpu in gpus:
             jobs_by_gpu.setdefault(gpu, []).append(name)
     devices = () if measured is None else measured.gpus.devices[:GPUS_MAX]
     return tuple(

@@ -15,8 +15,8 @@ The life of a job:
 6. When the process ends, the manager proposes `Complete` with the outcome (outcome_parser.py), or `Fail`. If the
    manager stopped the job itself, it proposes `RequeueJob`.
 
-Selfplay differs: it has one process per core (multiprocess_selfplay.py), switches nets while it runs (net_updater.py),
-and its games are counted from its shards (game_counts.py).
+Selfplay differs: it switches nets while it runs (net_updater.py), and its games are counted from its shards
+(game_counts.py).
 
 Terms:
 
@@ -26,7 +26,6 @@ Terms:
 * outcome: the result that the state keeps.
 * session: one run of the node's process. Processes left by earlier sessions are orphans (local/orphans.py).
 * fence: the fencing token of one attempt at a job. The state refuses commands with an old one.
-* grant: the GPUs that a process may use.
-* standby: the state of a selfplay process that is assigned, but is not launched while others have the GPUs.
+* grant: the GPUs that a job has to itself.
 * local job: a job that the node starts by itself, outside the state (offline_selfplay.py, distillation.py).
 """

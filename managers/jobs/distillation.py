@@ -1,7 +1,7 @@
 """DISTILLATION: trains a small net beside a larger champion; such a net plays quickly on a laptop.
 
 Only the node that holds the role DISTILLATION_LEADER does so, with a background job that is not in the replicated
-state: no decision of the loop depends on this net.
+state: no decision of the loop depends on this net. It trains on a core, because the GPUs belong to the loop's jobs.
 """
 
 import asyncio
@@ -9,10 +9,8 @@ import logging
 import shutil
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from dataclasses import replace
 
 from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
-from managers.jobs.gpu.allocator import cuda_visible_devices
 from managers.jobs.job_manager import JobManager
 from managers.jobs.node_context import LOCAL_JOB_PREFIX
 from managers.jobs.outcome_parser import parse_outcome
@@ -89,22 +87,16 @@ class LocalTrainingRunner:
             await run_shielded(asyncio.wait({work}))
 
     async def _fetch_and_launch(self, job: Job) -> JobMessage | None:
+        await self._inputs.fetch(job)
+        child = await self.jobs.launch(job)
         try:
-            await self._inputs.fetch(job)
-            gpus = await self.jobs.gpus.acquire(job.id, job.task)
-            request = await self.jobs.host.prepare_launch_request(job, job.cores, cuda_visible_devices(gpus))
-            child = await self.jobs.launcher.start(replace(request, is_background=True))
-            try:
-                return await self._wait_for_done_report(child)
-            finally:
-                await child.stop(self.jobs.stop_timeout_s)
+            return await self._wait_for_done_report(child)
         finally:
-            self.jobs.gpus.release(job.id)
+            await child.stop(self.jobs.stop_timeout_s)
 
     async def _wait_for_done_report(self, child: JobProcess) -> JobMessage | None:
         done = None
         async for report in child.reports():
-            self.jobs.gpus.check_device_report(child.name, report)
             if report.get("event") == "done":
                 done = report
         exit_info = await child.wait()

@@ -3,8 +3,8 @@
 Level-triggered: on every state change it starts assigned jobs that do not run and stops jobs that it should no longer
 run (released, cancelled, reassigned, halted). Each running job has one task, which reads its reports and proposes its
 outcome at the end; if the state refuses a completion, the job has failed. Selfplay continues with the next net of its
-configuration (net_updater.py), and runs one process per core (multiprocess_selfplay.py). After a restart a
-sweep first stops leftover processes; training and gauntlets then resume from their folders.
+configuration (net_updater.py). After a restart a sweep first stops leftover processes; training and gauntlets then
+resume from their folders.
 """
 
 import asyncio
@@ -18,17 +18,8 @@ from itertools import count
 
 from pydantic import ValidationError
 
-from managers.deciders.scheduling.job_resources import uses_gpu
-from managers.deciders.scheduling.teams import is_open_ended
 from managers.jobs.gpu import allocator
-from managers.jobs.gpu.selfplay_pool import SelfplayGpuPool
 from managers.jobs.lost_games import GamesLostError
-from managers.jobs.multiprocess_selfplay import (
-    PROCESS_KEY,
-    PROCESS_SEPARATOR,
-    MultiprocessSelfplayJob,
-    split_into_processes,
-)
 from managers.jobs.net_updater import NetSymlink, SelfplayNetUpdater, initial_net_symlink
 from managers.jobs.node_context import LOCAL_JOB_PREFIX, JobNodeContext
 from managers.jobs.outcome_parser import build_complete_command
@@ -55,7 +46,7 @@ from managers.state.printable_line import one_line
 from managers.state.proposer import PROPOSE_S, Proposer
 from managers.state.records.jobs import Job, JobEndCause, JobStatus, ReportedCause
 from managers.state.records.learners import SelfplayCount
-from managers.state.records.tasks import CanaryTask, TrainingTask, effective_task, is_child_task
+from managers.state.records.tasks import CanaryTask, effective_task, is_child_task
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import InvariantError, RingriftError, StorageError
 
@@ -65,7 +56,7 @@ BACKOFF_MAX_S = 86_400.0
 END_S = 5.0  # time to release jobs at shutdown; after that, the lease's expiry or the next start releases them
 PAUSED_STOP_S = 4.0  # time for jobs to stop while the machine's owner is waiting; selfplay saves its games quickly
 REQUEUE_DELAY_MIN_S = 1.0  # shortest delay before releasing a canary that failed because of this machine
-GPU_RETRY_S = 30.0  # how long a job waits for a GPU before it is requeued, so that it is not reassigned in a loop
+GPU_WAIT_S = 30.0  # how long a job waits for its GPUs, beyond the time that their previous jobs get to stop
 FOLDERS_KEPT = 50  # how many folders of ended jobs are kept for inspection
 OnReport = Callable[[Job, JobMessage], None]
 
@@ -85,11 +76,10 @@ class ActiveJob:
     stop_reason: str = ""  # why it is being stopped: it is then released, and its outcome does not count
     progress: dict[str, object] = field(default_factory=dict)  # its latest report of each kind, merged
     estimator: ProgressEstimator | None = None  # None until its process has started
-    gpus: tuple[int, ...] = ()  # NVML indices of the GPUs that its processes were granted
-    gpu_name: str = ""  # the UUIDs of its first process's GPUs
-    net_links: tuple[NetSymlink, ...] = ()  # the net of each selfplay process that can change it
-    device: str = ""  # where its first process reports that its net has computed: "cpu" or a UUID; "" before that
-    parent_size: str | None = None  # size of the net from which a training run continues
+    gpus: tuple[int, ...] = ()  # NVML indices of the GPUs that it was granted
+    gpu_name: str = ""  # the UUIDs of those GPUs
+    net_link: NetSymlink | None = None  # the net of selfplay that can change it
+    device: str = ""  # where it reports that its net has computed: "cpu" or a UUID; "" before that
     trusted_network: str | None = None  # the value of training.trusted_network when the job began
 
     @property
@@ -117,15 +107,6 @@ class NodeIdentity:
     is_guest: bool = False
 
 
-def parent_net_size(job: Job, state: ClusterState) -> str | None:
-    """Return the size of the net from which a run continues, if the state knows it."""
-    run = job.task if is_child_task(job.task) else effective_task(job.task)
-    if not isinstance(run, TrainingTask) or run.parent is None:
-        return None
-    net = state.learner(job.game).nets.get(run.parent)
-    return None if net is None else net.arch
-
-
 class JobManager:
     """Runs the jobs of one node; call `reconcile` with every new state and `close` at the end."""
 
@@ -148,15 +129,14 @@ class JobManager:
         self.host = JobNodeContext(identity.node, identity.session, settings, folder, identity.is_guest)
         self.gpus = gpus
         self.secrets: Callable[[], Iterable[str]] = tuple  # masked in failures, which every member can read
-        self._pool = SelfplayGpuPool(gpus, launcher, lambda: self.stop_timeout_s)
         self._net_updater = SelfplayNetUpdater(folder)
         self.pause_reason = ""  # why this node runs no jobs now and returns those it has; "" when it may
         self.is_owner_waiting = False  # the pause is for the owner of the machine, so jobs must stop quickly
         self.selfplay_pause_reason = ""  # why no selfplay runs here, set by NoQuorumSelfplay; "" when it may run
         self._running: dict[str, ActiveJob] = {}
         self.background_trainings: dict[str, Job] = {}  # runs outside the state, set by LocalTrainingRunner
-        # Each is called with the job, the name of the failed process and the reason
-        self.failure_listeners: list[Callable[[Job, str, str], Awaitable[None]]] = []
+        # Each is called with the job and the reason
+        self.failure_listeners: list[Callable[[Job, str], Awaitable[None]]] = []
         self._numbers = count(1)
         self._closing = False
 
@@ -179,11 +159,11 @@ class JobManager:
 
     @property
     def device_mismatch(self) -> str:
-        """A warning about the first job that is not computing on its granted device, or ""."""
+        """A warning about a job that is not computing on its granted device or a GPU that jobs avoid, or ""."""
         for name, running in self._running.items():
             if running.device_mismatch:
                 return f"job {name}: {running.device_mismatch}"
-        return ""
+        return "" if any(gpu.trouble for gpu in self.gpus.devices()) else self.gpus.problem  # the probe reports trouble
 
     def usage(self) -> dict[str, JobUsage]:
         """Return each job's memory, CPU time and time without activity."""
@@ -196,21 +176,21 @@ class JobManager:
         return await self._proposer_of("requests").propose(body)
 
     async def run_training(self, body: Enqueue) -> CommandResult:
-        """Queue a training job. On a GPU it has priority over selfplay."""
+        """Queue a training job. It takes its GPU or its cores from selfplay."""
         return await self._proposer_of("requests").propose(body)
 
     def cleanup_completed_jobs(self, state: ClusterState) -> tuple[str, ...]:
         """Remove the folders of ended jobs but for the latest ones. Blocks on the disk, so call it in a thread."""
         if not self._folder.jobs.exists():
             return ()
-        job_ids = {path: path.name.partition(PROCESS_SEPARATOR)[0] for path in self._folder.jobs.iterdir()}
         ended_folders = [
-            path for path, job in job_ids.items()
-            if job not in state.jobs.active and job not in self._running and not job.startswith(LOCAL_JOB_PREFIX)
+            path for path in self._folder.jobs.iterdir()
+            if path.name not in state.jobs.active and path.name not in self._running
+            and not path.name.startswith(LOCAL_JOB_PREFIX)
         ]  # fmt: skip
 
         order = {name: number for number, name in enumerate(state.jobs.finished)}
-        ended_folders.sort(key=lambda path: order.get(job_ids[path], -1))
+        ended_folders.sort(key=lambda path: order.get(path.name, -1))
         removed = ended_folders[: max(0, len(ended_folders) - FOLDERS_KEPT)]
         for path in removed:
             shutil.rmtree(path, ignore_errors=True)
@@ -249,14 +229,13 @@ class JobManager:
             if name not in self._running and not (self.selfplay_pause_reason and job.kind == "selfplay"):
                 cores = max(1, min(job.cores, state.members[self._identity.node].cores))
                 task = group.create_task(self._run_job(name, inputs), name=name)
-                size = parent_net_size(job, state)
                 network = self.host.trusted_network
                 self._running[name] = ActiveJob(  # during a pause, the task only requeues the job
-                    job, cores, task, stop_reason=self.pause_reason, parent_size=size, trusted_network=network
+                    job, cores, task, stop_reason=self.pause_reason, trusted_network=network
                 )
 
         # Let running selfplay switch to the current nets.
-        links = [net for running in self._running.values() if not running.stop_reason for net in running.net_links]
+        links = [running.net_link for running in self._running.values() if running.net_link and not running.stop_reason]
         self._net_updater.update(state, links, group, inputs)
 
     async def close(self, state: ClusterState, trouble: Callable[[], str] = lambda: "") -> None:
@@ -318,7 +297,7 @@ class JobManager:
             try:
                 if not await self._acquire_unless_stopped(running, inputs):
                     return
-                child = await self._start_job_processes(running)
+                child = await self._start_job_process(running)
                 running.child = child
             except GamesLostError as error:
                 await self._propose_failure(proposer, job, str(error), available=error.available)
@@ -342,10 +321,10 @@ class JobManager:
             job_exit = await child.wait()
             running.ended = True
             await self._requeue_if_ranks_failed(running, job_exit)
-            self._release_job_gpus(running)
+            self.gpus.release(name)
             await self._propose_outcome(running, job_exit, done_report, proposer)
         finally:
-            self._release_job_gpus(running)
+            self.gpus.release(name)
             if running.stop_reason and job.id in self._running:
                 with suppress(RingriftError):  # the state refuses it if the job is no longer this node's
                     await proposer.propose_once(RequeueJob(job=job.id, fence=job.fence, reason=running.stop_reason))
@@ -375,16 +354,10 @@ class JobManager:
         job = running.job
         await inputs.fetch(job)
 
-        # Selfplay gets its GPUs later, process by process.
+        # The previous job of a GPU may still be saving its games.
         waited_s = 0.0
-        while job.kind != "selfplay" and not await self.gpus.acquire(job.id, job.task, running.parent_size):
-            if is_child_task(job.task) and self.gpus.devices():  # on cores it would be too slow to be of use
-                raise LaunchError("no GPU is available")
-            if self.host.settings.uses_slurm or not self.gpus.must_wait_for_gpu(job.task):
-                if self.gpus.devices():
-                    logger.warning("job %s is starting on CPU cores because %s", job.id, self.gpus.unavailable_reason)
-                return
-            if waited_s >= GPU_RETRY_S:
+        while job.gpus and not self.gpus.try_allocate(job.id, job.gpus):
+            if waited_s >= self.stop_timeout_s + GPU_WAIT_S:
                 self._requeue_for_gpu(running)
                 return
             await asyncio.sleep(allocator.POLL_S)
@@ -396,7 +369,7 @@ class JobManager:
 
     async def _requeue_if_ranks_failed(self, running: ActiveJob, job_exit: JobExit) -> None:
         """Let a run that has failed on several GPUs continue on one, without losing an attempt."""
-        if running.stop_reason or self.host.settings.uses_slurm:  # Slurm chooses the GPUs itself
+        if running.stop_reason:
             return
         job = running.job
         error = redact_text(job_exit.error, self.secrets())
@@ -413,64 +386,23 @@ class JobManager:
         if report := self.gpus.one_gpu_report(job.task):
             self._on_report(job, report)
 
-    async def _start_job_processes(self, running: ActiveJob) -> JobProcess:
-        """Start the processes of a job: all of them, or none."""
+    async def _start_job_process(self, running: ActiveJob) -> JobProcess:
         job = running.job
         cores = running.cores
-        children = list[JobProcess]()
         if cores < job.cores:
             logger.warning("job %s requested %d cores; limited to the %d on this node", job.id, job.cores, cores)
-        try:
-            for process in split_into_processes(job, cores):
-                children.append(await self._start_process(running, process))
-        except BaseException:
-            await asyncio.gather(*(child.stop(0.0) for child in children))
-            raise
-        self._record_granted_gpus(running)
-        return children[0] if len(children) == 1 else MultiprocessSelfplayJob(children, self.stop_timeout_s)
-
-    async def _start_process(self, running: ActiveJob, process: Job) -> JobProcess:
-        if process.kind == "selfplay":
-            child = await self.start_selfplay_process(process)
-        else:
-            child = await self._launch_process(process)
-        if (link := initial_net_symlink(process, self._folder)) is not None:
-            running.net_links += (link,)
+        gpus = self.gpus.granted_gpus(job.id)
+        running.gpus = tuple(gpu.index for gpu in gpus)
+        running.gpu_name = allocator.cuda_visible_devices(gpus)
+        child = await self.launch(job, cores)
+        running.net_link = initial_net_symlink(job, self._folder)
         return child
 
-    async def start_selfplay_process(self, process: Job) -> JobProcess:
-        """Start one selfplay process, perhaps on standby. Call `release_gpus` when it has ended or failed to start."""
-        devices = self.gpus.devices() if uses_gpu(process.task) else ()
-        if devices:
-            if is_open_ended(process) and not self.host.settings.uses_slurm:
-                gpu = allocator.cuda_device_id(devices[0])  # a placeholder: the pool chooses the GPU
-                request = await self.host.prepare_launch_request(process, process.cores, gpu)
-                return await self._pool.start(request, process.game)
-            self.gpus.try_allocate(process.id, process.kind, preemptible=False)
-        return await self._launch_process(process)
-
-    def release_gpus(self, process: str) -> None:
-        """Free the GPUs of a process that has ended, or its place in the queue for one."""
-        self._pool.remove(process)
-        self.gpus.release(process)
-
-    async def _launch_process(self, process: Job) -> JobProcess:
-        gpus = allocator.cuda_visible_devices(self.gpus.granted_gpus(process.id))
-        request = await self.host.prepare_launch_request(process, process.cores, gpus)
+    async def launch(self, job: Job, cores: int = 1) -> JobProcess:
+        """Start a job's process on the GPUs that it was granted, or else on cores."""
+        gpus = allocator.cuda_visible_devices(self.gpus.granted_gpus(job.id))
+        request = await self.host.prepare_launch_request(job, cores, gpus, len(self.gpus.devices()))
         return await self.launcher.start(request)
-
-    def _record_granted_gpus(self, running: ActiveJob) -> None:
-        """Record which GPUs a job has now. Those of selfplay change while it runs."""
-        processes = split_into_processes(running.job, running.cores)
-        running.gpus = tuple(gpu.index for process in processes for gpu in self.gpus.granted_gpus(process.id))
-        gpu_name = allocator.cuda_visible_devices(self.gpus.granted_gpus(running.job.id))
-        if gpu_name != running.gpu_name:
-            running.gpu_name = gpu_name
-            running.device = ""
-
-    def _release_job_gpus(self, running: ActiveJob) -> None:
-        for process in split_into_processes(running.job, running.cores):
-            self.release_gpus(process.id)
 
     async def _read_reports(self, running: ActiveJob, child: JobProcess, proposer: Proposer) -> JobMessage | None:
         """Handle the job's reports until its output ends, and return the last `done` report, if one came."""
@@ -485,14 +417,10 @@ class JobManager:
             running.progress.update(report)
             estimator.record_report(report, time.monotonic() - started_at)
 
-            # Track where the job computes. A job that needs a GPU is requeued if it has fallen back to the CPU.
-            process = str(report[PROCESS_KEY]) if isinstance(child, MultiprocessSelfplayJob) else job.id
-            if process == job.id:
-                self._record_granted_gpus(running)
-                running.device = allocator.reported_device(report) or running.device
-            self.gpus.check_device_report(process, report)
-            is_on_cpu = allocator.reported_device(report) == allocator.CPU
-            if is_on_cpu and running.gpus and job.kind != "gauntlet" and self.gpus.must_wait_for_gpu(job.task):
+            # A job that has fallen back to the CPU is requeued, because it was planned for a GPU.
+            running.device = allocator.reported_device(report) or running.device
+            self.gpus.check_device_report(job.id, report)
+            if running.gpus and allocator.reported_device(report) == allocator.CPU:
                 self._requeue_for_gpu(running)
                 await child.stop(self.stop_timeout_s)
 
@@ -579,7 +507,5 @@ class JobManager:
         await proposer.propose(fail)
 
     async def _notify_failure(self, job: Job, reason: str) -> None:
-        child = self._running[job.id].child
         for listener in self.failure_listeners:
-            name = child.first_ended.name if isinstance(child, MultiprocessSelfplayJob) else job.id
-            await listener(job, name, reason)
+            await listener(job, reason)

@@ -12,8 +12,7 @@ BYTES_MIN = {"training": 8 * GIB}  # a job of this kind may use this much on any
 DEFAULT_BYTES_MIN = 4 * GIB  # the same for all other kinds
 PLANNED_SHARE = 0.75  # share of its memory that a job plans to fill with games, which grow while they are played
 GPU_SELFPLAY_BYTES = 2_000_000_000  # least host memory of a process on a GPU: its libraries, and games for full batches
-TRAINING_RESERVE_BYTES = 3 * GIB  # host memory kept for the node and for a run with its cached window
-RANK_RESERVE_BYTES = 2 * GIB  # host memory kept for each further GPU, which may have a rank or its own run
+GPU_SELFPLAY_SHARE = 0.5  # of its GPU's part of the machine's memory; the rest is for the node and for matches
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,11 +32,10 @@ def job_memory_budget(kind: str, cores: int, settings: Settings, processes: int 
     return _limit_share(kind, share_bytes, settings, processes)
 
 
-def gpu_selfplay_budget(host_bytes: int, gpus: int, settings: Settings) -> MemoryBudget:
-    """Compute the budget of the one selfplay process of a GPU: an equal part of the memory that training leaves."""
-    spare_bytes = host_bytes - TRAINING_RESERVE_BYTES - RANK_RESERVE_BYTES * (gpus - 1)
-    share_bytes = max(spare_bytes // gpus, ceil(GPU_SELFPLAY_BYTES / PLANNED_SHARE))
-    return _limit_share("selfplay", share_bytes, settings)
+def gpu_selfplay_budget(gpus: int, settings: Settings) -> MemoryBudget:
+    """Compute the budget of selfplay on one of a machine's `gpus`. Reads files, like `job_memory_budget`."""
+    share_bytes = int(GPU_SELFPLAY_SHARE * usable_memory().total_bytes / gpus)
+    return _limit_share("selfplay", max(share_bytes, ceil(GPU_SELFPLAY_BYTES / PLANNED_SHARE)), settings)
 
 
 def _limit_share(kind: str, share_bytes: int, settings: Settings, processes: int = 1) -> MemoryBudget:

@@ -4,8 +4,7 @@ import asyncio
 from contextlib import suppress
 from dataclasses import dataclass
 
-from managers.jobs.gpu.memory_ledger import GAMES_BYTES_MIN
-from managers.jobs.memory_budget import job_memory_budget
+from managers.jobs.memory_budget import gpu_selfplay_budget, job_memory_budget
 from managers.jobs.net_updater import initial_net_symlink, repoint_symlink
 from managers.jobs.spec_builder import (
     build_job_spec,
@@ -24,8 +23,9 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.errors import StorageError
 from ringrift_core.jobs.spec import GameRecordingSpec, GauntletSpec, SelfplaySpec
 from ringrift_core.storage import make_folder
+from ringrift_core.system.resources import usable_cores
 
-# Threads of a training run for each GPU. They replay its window, on the cores of the selfplay that is paused.
+# Threads of a training run for each GPU. They replay its window, on the cores that are kept for selfplay.
 THREADS_PER_GPU = 4
 # Begins the names of jobs that are not in the state (NoQuorumSelfplay, LocalTrainingRunner); their owners remove their
 # folders.
@@ -61,8 +61,11 @@ class JobNodeContext:
         member = None if state is None else state.members.get(self.node)
         return () if member is None else member.hosts
 
-    async def prepare_launch_request(self, job: Job, cores: int, gpus: str = "") -> LaunchRequest:
-        """Make the folders of a job and return its launch request. Raises StorageError if they cannot be made."""
+    async def prepare_launch_request(self, job: Job, cores: int, gpus: str = "", node_gpus: int = 1) -> LaunchRequest:
+        """Make the folders of a job and return its launch request. Raises StorageError if they cannot be made.
+
+        `gpus` names the job's GPUs. The node has `node_gpus`, whose selfplay divides its cores and memory.
+        """
         folder = self.folder
         settings = self.settings
         devices = len(gpus.split(",")) if gpus else 0
@@ -77,10 +80,11 @@ class JobNodeContext:
         kind = job.process_kind
         memory = await asyncio.to_thread(job_memory_budget, kind, cores, settings, max(1, devices))
         if isinstance(spec, SelfplaySpec):
-            on_gpu = devices > 0 and not settings.uses_slurm
-            options = shard_writing_options(self.live_settings, folder, job, is_guest=self.is_guest, on_gpu=on_gpu)
-            if on_gpu:  # selfplay that cannot be preempted keeps this; the pool raises it for the rest
-                options["gpu_memory_bytes_max"] = GAMES_BYTES_MIN
+            options = shard_writing_options(self.live_settings, folder, job, is_guest=self.is_guest, on_gpu=devices > 0)
+            if devices:  # it uses these threads only if it searches faster on them than on the GPU
+                node_cores = settings.node.cores or await asyncio.to_thread(usable_cores)
+                options["threads"] = max(1, node_cores // node_gpus)
+                memory = await asyncio.to_thread(gpu_selfplay_budget, node_gpus, settings)
             spec = spec.model_copy(update={"memory_bytes_max": memory.planned_bytes, **options})
         if kind == "training" and not job.id.startswith(LOCAL_JOB_PREFIX):
             network = self.trusted_network
@@ -91,9 +95,7 @@ class JobNodeContext:
             spec = spec.model_copy(update=options)
 
         game = job.game
-        folders = folder.shards(game), folder.fetched_shards(game), folder.results(game), folder.job(job.id)
-        leases = folder.gpu_leases if gpus and not settings.uses_slurm else None  # Slurm allocates GPUs itself
-        for path in filter(None, (*folders, leases)):
+        for path in (folder.shards(game), folder.fetched_shards(game), folder.results(game), folder.job(job.id)):
             await asyncio.to_thread(make_folder, path)
 
         # Selfplay reads its net through a link, so that the node can switch nets while it runs.
@@ -112,7 +114,6 @@ class JobNodeContext:
             cores=cores,
             gpu=gpus or None,
             memory_bytes_max=memory.bytes_max,
-            gpu_leases=leases,
         )
 
     def thread_count(self, job: Job, cores: int, devices: int) -> int:

@@ -1,9 +1,9 @@
-"""NoQuorumSelfplay: keeps the free cores of a node busy with selfplay while the cluster cannot assign jobs.
+"""NoQuorumSelfplay: keeps the free GPUs or cores of a node busy with selfplay while the cluster cannot assign jobs.
 
 A node that cannot reach a majority keeps its running jobs, but gets no new ones. So once the state has been unwritable
-for a while, each free core continues the latest selfplay that the state records for this node: same configuration, same
-net. The games count as all others do, by their shards. This selfplay ends when the state can be written again, and
-after six hours: then the nets are too old, and assigned selfplay jobs pause too.
+for a while, each free GPU or core continues the latest selfplay that the state records for this node: same
+configuration, same net. The games count as all others do, by their shards. This selfplay ends when the state can be
+written again, and after six hours: then the nets are too old, and assigned selfplay jobs pause too.
 """
 
 import asyncio
@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from itertools import count
 
 from managers.deciders.decision import wait_condition
+from managers.deciders.scheduling.job_resources import uses_gpu
 from managers.jobs.job_manager import JobManager
 from managers.jobs.node_context import LOCAL_JOB_PREFIX
 from managers.jobs.progress_summary import format_progress
@@ -86,7 +87,7 @@ class NoQuorumSelfplay:
         if not START_DELAY_S <= offline_s < OFFLINE_MAX_S or state.halt is not None or self._machine.unschedulable:
             await self._stop_processes()
         else:
-            task = self._task_for_free_core(state)
+            task = self._task_for_free_slot(state)
             if task is not None and now - self._failed_s >= RETRY_S:
                 task = await asyncio.to_thread(self._with_current_net, task, state)
                 await self._start_process(task, group)
@@ -114,16 +115,24 @@ class NoQuorumSelfplay:
             *(process.child.stop(self._jobs.stop_timeout_s) for process in tuple(self._processes.values()))
         )
 
-    def _task_for_free_core(self, state: ClusterState) -> SelfplayTask | None:
-        """Return the selfplay task to continue, or None if there is none or no core is free."""
+    def _task_for_free_slot(self, state: ClusterState) -> SelfplayTask | None:
+        """Return the selfplay task to continue, or None if there is none or no GPU or core is free for it."""
         member = state.members.get(self._host.node)
         if member is None or member.draining:
             return None
-        busy_cores = sum(running.cores for running in self._jobs.running.values() if not running.ended)
-        task = latest_selfplay_task(state, member.node) if busy_cores + len(self._processes) < member.cores else None
+        task = latest_selfplay_task(state, member.node)
+        if task is not None and not self._has_free_slot(task, member.cores):
+            return None
         if task is None or state.settings is None:  # without cluster settings, only the leader knows the games
             return task
         return task if task.game in self._host.settings.active_games else None
+
+    def _has_free_slot(self, task: SelfplayTask, cores: int) -> bool:
+        assigned = [running for running in self._jobs.running.values() if not running.ended]
+        if uses_gpu(task) and self._jobs.gpus.usable_gpu_count:
+            awaited_gpus = sum(running.job.gpus for running in assigned if running.child is None)
+            return len(self._jobs.gpus.free_gpus) > awaited_gpus
+        return sum(running.cores for running in assigned) + len(self._processes) < cores
 
     def _with_current_net(self, task: SelfplayTask, state: ClusterState) -> SelfplayTask:
         """Switch a task to its game's current net, if it uses a net and this node has the current one."""
@@ -135,10 +144,12 @@ class NoQuorumSelfplay:
     async def _start_process(self, task: SelfplayTask, group: asyncio.TaskGroup) -> None:
         name = f"{JOB_PREFIX}-{self._host.node}-{self._host.session}-{next(self._numbers)}"
         job = Job(id=name, task=task, priority=0, cores=1, attempts_max=1, queued_at=0.0)
+        if uses_gpu(task):
+            self._jobs.gpus.try_allocate(name)
         try:
-            child = await self._jobs.start_selfplay_process(job)
+            child = await self._jobs.launch(job)
         except (LaunchError, RingriftError) as error:
-            self._jobs.release_gpus(name)
+            self._jobs.gpus.release(name)
             self._record_failure(name, str(error))
             return
 
@@ -161,7 +172,7 @@ class NoQuorumSelfplay:
                 self._record_failure(name, error)
             logger.info("%s: ended, %s", name, format_progress("selfplay", process.report))
         finally:
-            self._jobs.release_gpus(name)
+            self._jobs.gpus.release(name)
             del self._processes[name]
         with suppress(OSError):
             await asyncio.to_thread(shutil.rmtree, self._host.folder.job(name))

@@ -30,7 +30,7 @@ class ProgressMetrics(StateRecord):
     """What a job's node has measured (progress_estimator.py). A field is None if it is unknown or does not apply."""
 
     share: Share | None = None  # how much of the job is done; never falls within an attempt
-    per_s: Amount | None = None  # steps of a training run, games of other jobs
+    per_s: Amount | None = None  # steps of a training run, games of other nodes
     run: RunTimeEstimate | None = None
     compiled: Share | None = None  # share of the kernels that are ready, while the job is waiting for them
     unsaved_games: Annotated[int, Field(ge=0, le=GAUGE_MAX)] = 0  # finished, and not in a shard yet
@@ -77,7 +77,7 @@ def format_progress(kind: str, report: Mapping[str, object]) -> str:
             games = get_number(report, "games")
             net = report.get("model")
             now_with = f", now with {net[:16]}" if isinstance(net, str) else ""
-            return "" if games is None else f"{games:.0f} games{now_with}{_format_gpu_wait(report)}"
+            return "" if games is None else f"{games:.0f} games{now_with}"
         case "training":
             return _format_training_progress(report)
         case "helper":
@@ -104,12 +104,6 @@ def get_number(report: Mapping[str, object], name: str) -> float | None:
     return float(value) if abs(value) <= NUMBER_MAX else None
 
 
-def _format_gpu_wait(report: Mapping[str, object]) -> str:
-    if standby := get_number(report, "standby"):
-        return f"; {standby:.0f} {'process' if standby == 1 else 'processes'} on standby: one process fills a GPU"
-    return "; paused while its GPU is training" if report.get("paused") is True else ""
-
-
 def _format_training_progress(report: Mapping[str, object]) -> str:
     step = get_number(report, "step")
     steps = get_number(report, "steps")
@@ -125,7 +119,7 @@ def _format_gauntlet_progress(report: Mapping[str, object]) -> str:
     if games is None or wins is None or cap is None or not isinstance(opponent, str):
         return "playing its first games" if "device" in report else ""
     parts = get_number(report, "parts")
-    parts_text = f"; {parts:.0f} {'part' if parts == 1 else 'parts'} played by other nodes" if parts else ""
+    parts_text = f"; {parts:.0f} {'part' if parts == 1 else 'parts'} played by other jobs" if parts else ""
     if opponent in ABLATIONS:
         opponent = OpponentRole(opponent).label
     return f"won {wins:.0f} of {games:.0f} games against {opponent[:40]} (up to {cap:.0f} are played){parts_text}"

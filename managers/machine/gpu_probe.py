@@ -78,7 +78,6 @@ class Gpu:
     trouble: str = ""  # why it cannot be used
     celsius: int | None = None
     slowed_by_heat: bool | None = None
-    exclusive: bool = False  # its compute mode admits one process at a time
 
 
 @dataclass(frozen=True, slots=True)
@@ -219,7 +218,6 @@ class GpuProbe:
             return replace(gpu, trouble=describe_nvml_error(error))
         return replace(
             gpu,
-            exclusive=mode == pynvml.NVML_COMPUTEMODE_EXCLUSIVE_PROCESS,
             trouble=PROHIBITED if mode == pynvml.NVML_COMPUTEMODE_PROHIBITED else "",
             memory_bytes=None if memory is None else int(memory.total),
             memory_free_bytes=None if memory is None else int(memory.free),

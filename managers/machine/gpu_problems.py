@@ -6,7 +6,7 @@ measurement and the remedy.
 
 import logging
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -43,19 +43,6 @@ class GpuInventoryFile(StateRecord):
 
     visible: str | None = None  # CUDA_VISIBLE_DEVICES, because another value shows other GPUs
     gpus: tuple[KnownGpu, ...] = ()
-
-
-@dataclass(frozen=True, slots=True)
-class GpuJobAllocation:
-    """How the jobs of this node use its GPUs."""
-
-    # The number of jobs that have run a net on each GPU, by its index.
-    jobs: Mapping[int, int] = field(default_factory=dict)
-    slots: int | None = None  # jobs that may share a GPU, by the settings; None: one per core
-    cores: int = 1  # the number of the node's cores
-
-
-NO_USE = GpuJobAllocation()
 
 
 @dataclass(slots=True)
@@ -106,7 +93,7 @@ class GpuProblemDetector:
         self._clock = clock
         self._periods: dict[int, _LoadWindow] = {}
 
-    def find_conditions(self, gpus: GpuSnapshot, use: GpuJobAllocation = NO_USE) -> Iterator[Condition]:
+    def find_conditions(self, gpus: GpuSnapshot, in_use: Collection[int] = ()) -> Iterator[Condition]:
         """Yield the conditions of the GPUs in a new snapshot."""
         if gpus.trouble:
             yield Condition(type=ConditionType.GPU_DEGRADED, subject="driver", message=gpus.trouble)
@@ -127,19 +114,19 @@ class GpuProblemDetector:
                     value=len(missing_gpus),
                 )
 
-        loads = {gpu.index: self._average_load(gpu, use.jobs.get(gpu.index, 0)) for gpu in gpus.devices}
+        loads = {gpu.index: self._average_load(gpu, has_job=gpu.index in in_use) for gpu in gpus.devices}
         idle_loads = {index: load for index, load in loads.items() if load is not None and load < 100 * IDLE_SHARE}
         if idle_loads:
-            text = describe_idle_gpus(idle_loads, use, len(loads))
+            text = describe_idle_gpus(idle_loads)
             busy_share = min(idle_loads.values()) / 100
             yield Condition(type=ConditionType.GPU_DEGRADED, subject="idle", message=text, value=busy_share)
 
-    def _average_load(self, gpu: Gpu, jobs: int) -> float | None:
+    def _average_load(self, gpu: Gpu, *, has_job: bool) -> float | None:
         """Record a GPU's load, and return its average over the last whole period, in percent.
 
         Return None until the GPU has had jobs and a known load for a whole period.
         """
-        if not jobs or gpu.trouble or gpu.busy_percent is None:
+        if not has_job or gpu.trouble or gpu.busy_percent is None:
             self._periods.pop(gpu.index, None)
             return None
         now = self._monotonic()
@@ -188,18 +175,13 @@ def describe_missing_gpus(gone: Sequence[KnownGpu]) -> str:
     )
 
 
-def describe_idle_gpus(idle: Mapping[int, float], use: GpuJobAllocation, gpus: int) -> str:
-    """Describe GPUs that are idle although they have jobs. `idle` has their load by index; `gpus` counts all GPUs."""
-    job_count = max(use.jobs[index] for index in idle)
+def describe_idle_gpus(idle: Mapping[int, float]) -> str:
+    """Describe GPUs that are idle although they have jobs. `idle` has their load by index."""
     low = f"{min(idle.values()):.0f}"
     high = f"{max(idle.values()):.0f}"
     percent = low if low == high else f"{low} to {high}"
     subject = f"GPU {next(iter(idle))} was" if len(idle) == 1 else f"{len(idle)} GPUs were"
-    jobs_text = "1 job" if job_count == 1 else f"{job_count} jobs"
-    if len(idle) > 1:
-        jobs_text += " each"
-    symptom = f"{subject} busy for only {percent} % of the last 5 minutes with {jobs_text}"
-
-    if use.slots is not None and use.slots < use.cores // gpus:
-        return f"{symptom}; let selfplay use all cores: set jobs.gpu_slots_per_device to auto (it is {use.slots})"
-    return f"{symptom}; use a larger net (`ringrift net new`), or find the cause with `ringrift doctor --gpu`"
+    return (
+        f"{subject} busy for only {percent} % of the last 5 minutes; use a larger net (`ringrift net new`), or find "
+        "the cause with `ringrift doctor --gpu`"
+    )

@@ -35,10 +35,6 @@ class LocalMachine:
         )
         return (*self.resources.conditions, *trends)
 
-    def memory_bytes(self) -> int | None:
-        """Return the total memory, or None before the first measurement."""
-        return None if self.resources is None else self.resources.memory_bytes
-
     def gpus(self) -> tuple[Gpu, ...]:
         """Return the GPUs as last probed."""
         return () if self.resources is None else self.resources.gpus.devices

@@ -113,11 +113,6 @@ class NodeFolder:
         return self.root / "data" / "games"
 
     @property
-    def gpu_leases(self) -> Path:
-        """Empty files through which jobs yield a GPU to training."""
-        return self.root / "gpu-leases"
-
-    @property
     def unfinished(self) -> Path:
         """Unfinished selfplay games of stopped jobs, which later jobs continue."""
         return self.root / "data" / "unfinished"

@@ -2,12 +2,12 @@
 
 import shutil
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from pathlib import Path
 
 from managers.machine.gpu_probe import GpuProbe, GpuSnapshot
-from managers.machine.gpu_problems import NO_USE, GpuInventory, GpuJobAllocation, GpuProblemDetector
+from managers.machine.gpu_problems import GpuInventory, GpuProblemDetector
 from managers.machine.hardware import CpuAndBootInfo, read_cpu_and_boot_id
 from managers.machine.node_folder import NodeFolder
 from managers.machine.slowdowns import ConditionStartTimes, find_hardware_slowdowns, wall_time
@@ -72,8 +72,8 @@ class ResourceMonitor:
         self._start_times = ConditionStartTimes()
         self._hardware: CpuAndBootInfo | None = None
 
-    def measure(self, gpu_use: GpuJobAllocation = NO_USE) -> ResourceSnapshot:
-        """Return the resources now; `gpu_use` says how the node's jobs use the GPUs."""
+    def measure(self, gpus_in_use: Collection[int] = ()) -> ResourceSnapshot:
+        """Return the resources now; `gpus_in_use` has the indices of the GPUs on which jobs compute."""
         disk = shutil.disk_usage(self._root)
         memory = usable_memory()
         memory_floor = int(MEMORY_FREE_SHARE_MIN * memory.total_bytes)
@@ -94,7 +94,7 @@ class ResourceMonitor:
         conditions = (
             *([] if pressure is None else [pressure]),
             *find_hardware_slowdowns(self._slowdown.measure(), gpus.devices),
-            *self._gpu_monitor.find_conditions(gpus, gpu_use),
+            *self._gpu_monitor.find_conditions(gpus, gpus_in_use),
         )
         return ResourceSnapshot(
             disk_free_bytes=disk.free,

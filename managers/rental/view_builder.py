@@ -11,7 +11,7 @@ from managers.cluster.heartbeat_table import NodeReport
 from managers.cluster.usage_records import GpuEfficiency
 from managers.deciders.decision import failure_streak
 from managers.deciders.learning.measured_gains import find_gains, find_stall_time
-from managers.deciders.scheduling.job_resources import uses_gpu
+from managers.deciders.scheduling.job_resources import MATCH_KINDS, uses_gpu
 from managers.rental.cluster_view import ClusterView, GameProgress, RentedNodeActivity
 from managers.rental.traffic_costs import TrafficReading
 from managers.rental.useful_machines import count_node_games, find_demand_limit, game_counting_delay_s
@@ -83,6 +83,8 @@ def _count_evaluations(state: ClusterState, node: str) -> dict[str, int]:
 
 
 def _are_all_net_selfplay(jobs: Sequence[Job]) -> bool:
+    """Whether a node's GPUs only play selfplay. Matches do not count, because they run on cores."""
+    jobs = [job for job in jobs if job.kind not in MATCH_KINDS]
     return bool(jobs) and all(job.kind == "selfplay" and uses_gpu(job.task) for job in jobs)
 
 

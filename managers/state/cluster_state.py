@@ -121,6 +121,11 @@ class ClusterState(StateRecord):
         """The cores of all members that take jobs."""
         return sum(member.cores for member in self.members.values() if member.is_real and not member.draining)
 
+    @property
+    def working_gpus(self) -> int:
+        """The GPUs of the members that take jobs."""
+        return sum(member.gpus for member in self.members.values() if member.is_real and not member.draining)
+
     def learner(self, game: str) -> Learner:
         """The learning state of a configuration; an empty one if there is none yet."""
         return self.learners.get(game) or Learner(game=game)

@@ -50,6 +50,7 @@ class Enqueue(StateRecord):
     cores: Annotated[int, Field(ge=1, le=1024)] = 1
     attempts_max: Annotated[int, Field(ge=1, le=100)] = 3
     pinned_node: Name | None = optional_field(None)
+    gpus: Annotated[int, Field(ge=0, le=1)] = optional_field(0)  # 1: selfplay that is meant for a GPU
 
 
 class Assign(StateRecord):
@@ -59,6 +60,7 @@ class Assign(StateRecord):
     job: Name
     node: Name
     session: Count
+    gpus: Count = optional_field(0)  # how many of the node's GPUs the job gets for itself
 
 
 class MarkJobStarted(StateRecord):

@@ -125,8 +125,6 @@ class LaunchRequest:
     cores: int = 1
     gpu: str | None = None  # visible devices in the format of CUDA_VISIBLE_DEVICES, or None for no GPU
     memory_bytes_max: int | None = None  # limit for all of the job's processes together
-    gpu_leases: Path | None = None  # folder through which jobs yield their GPU to training; None: they do not
-    is_background: bool = False  # training that yields its GPU instead of taking a lease
 
     def __post_init__(self) -> None:
         if not JOB_NAME.fullmatch(self.name):

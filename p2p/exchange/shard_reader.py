@@ -10,7 +10,7 @@ from subprocess import DEVNULL, PIPE
 
 from pydantic import ValidationError
 
-from managers.jobs.local.environment import DEVICE_ORDER_VAR, DEVICES_VAR
+from managers.jobs.local.environment import DEVICES_VAR
 from managers.runtime.child_processes import kill_child, start_child_async
 from managers.runtime.service import Beat, Service
 from ringrift_core.audit.reader_messages import ShardCheckRequest, ShardCheckResponse
@@ -25,9 +25,7 @@ IDLE_S = 60.0  # outlasts the gaps between the shards of guests, but not the min
 class ShardReaderProcess:
     """Sends one query at a time; `close` or the end of its service ends the process."""
 
-    def __init__(self, gpu: str = "") -> None:
-        """Create a reader that searches on `gpu`, as CUDA_VISIBLE_DEVICES names it, or by default on the CPU."""
-        self._gpu = gpu
+    def __init__(self) -> None:
         self._lock = asyncio.Lock()
         self._process: asyncio.subprocess.Process | None = None
         self._queried = asyncio.Event()
@@ -82,7 +80,7 @@ class ShardReaderProcess:
         return response
 
     async def _start_process(self) -> asyncio.subprocess.Process:
-        devices = {DEVICES_VAR: self._gpu, DEVICE_ORDER_VAR: "PCI_BUS_ID"}
+        devices = {DEVICES_VAR: ""}  # the GPUs belong to the node's jobs
         return await start_child_async(
             COMMAND, is_worker=True, variables=devices, stdin=PIPE, stdout=PIPE, stderr=DEVNULL
         )

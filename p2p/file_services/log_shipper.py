@@ -45,7 +45,6 @@ class PendingFailureLog:
     """A failed attempt whose tail some holder still lacks."""
 
     job: Job
-    process: str
     reason: str
     upload: LogTailUpload | None = None  # read once, because the next attempt may append to the same log
     settled: set[str] = field(default_factory=set)  # holders that have stored or rejected the tail
@@ -94,12 +93,12 @@ class LogShipper:
         """The service that does all sending."""
         return periodic_service("LOG_SHIPPER", TICK_S, self.ship_due_tails, timeout_s=ROUND_S, wake=self._wake)
 
-    async def queue_failure_log(self, job: Job, process: str, reason: str) -> None:
-        """Queue the log tail of a failed process, and wait briefly for it to be sent.
+    async def queue_failure_log(self, job: Job, reason: str) -> None:
+        """Queue the log tail of a failed job, and wait briefly for it to be sent.
 
         The wait matters on a rented machine, which may be destroyed because of the failure.
         """
-        failure = PendingFailureLog(job, process, reason)
+        failure = PendingFailureLog(job, reason)
         self._failures = [*self._failures, failure][-PENDING_MAX:]
         self._wake.set()
         with suppress(TimeoutError):  # the service keeps trying
@@ -135,14 +134,14 @@ class LogShipper:
         return due
 
     async def _ship_running_log(self, job: Job, holders: list[str]) -> None:
-        upload = await self._read_redacted_tail(job, job.id, None)
+        upload = await self._read_redacted_tail(job, None)
         if upload.end in {0, self._sent_bytes.get(job.fence)}:
             return
         if all(await asyncio.gather(*(self._send_tail(holder, job.id, upload) for holder in holders))):
             self._sent_bytes[job.fence] = upload.end
 
     async def _ship_failure_log(self, failure: PendingFailureLog, holders: list[str]) -> None:
-        upload = failure.upload or await self._read_redacted_tail(failure.job, failure.process, failure.reason)
+        upload = failure.upload or await self._read_redacted_tail(failure.job, failure.reason)
         failure.upload = upload
         pending = [holder for holder in holders if holder not in failure.settled]
         results = await asyncio.gather(*(self._send_tail(holder, failure.job.id, upload) for holder in pending))
@@ -177,13 +176,13 @@ class LogShipper:
             return status in {HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT}
         return True
 
-    async def _read_redacted_tail(self, job: Job, process: str, failure: str | None) -> LogTailUpload:
+    async def _read_redacted_tail(self, job: Job, failure: str | None) -> LogTailUpload:
         folder = self._local.folder.job_logs
         secrets = tuple(self._secrets())
 
         def read() -> LogTailUpload:
             try:
-                page = read_log_tail(folder / f"{process}.log", RUNNING_BYTES if failure is None else FAILED_BYTES)
+                page = read_log_tail(folder / f"{job.id}.log", RUNNING_BYTES if failure is None else FAILED_BYTES)
                 lines, end = ((), 0) if page is None else (page.lines[-LINES_MAX:], page.next)
             except StorageError as error:
                 lines = (f"[{error}]",)

@@ -28,8 +28,6 @@ COMMENT = re.compile(r"(^|\s)#.*")
 SERVICE_LINK = re.compile(r"(\w+?)_(SERVICE_HOST|(SERVICE_)?PORT(_\w+)?)")
 WHITESPACE = " \t\r\n\f\v\u00a0\ufeff"  # white space that files for shells and containers may leave around a value
 NO_HOME = Path("/nonexistent")  # the home folder of users without one
-GPU_LEASES = "RINGRIFT_JOB_GPU_LEASES"  # set by a node for its jobs, not by users
-BACKGROUND_JOB = "RINGRIFT_JOB_BACKGROUND"  # also set by a node
 LOCAL_CLUSTER_NODE = "RINGRIFT_LOCAL_CLUSTER_NODE"  # set by `up` for its nodes, which get no secrets of the machine
 MOVE_PRECISION = "RINGRIFT_MOVE_PRECISION"
 DEFAULT_URL = "http://localhost:8770"
@@ -442,23 +440,6 @@ def ensure_temporary_folder(data_dir: Path) -> None:
 def visible_gpus() -> str | None:
     """`CUDA_VISIBLE_DEVICES`: the GPUs that this process may use. None means all, an empty text none."""
     return os.environ.get("CUDA_VISIBLE_DEVICES")
-
-
-def is_background_training() -> bool:
-    """Whether this process trains a net that the loop does not wait for, and so has no priority on its GPU."""
-    return BACKGROUND_JOB in os.environ
-
-
-def gpu_lease_path(suffix: str) -> Path | None:
-    """A file that this process shares with the other jobs on its GPU; None unless a node has granted it one."""
-    folder = os.environ.get(GPU_LEASES)
-    gpus = visible_gpus()
-    rank = os.environ.get("LOCAL_RANK", "")
-    if not folder or not gpus:
-        return None
-    names = gpus.replace("/", "_").split(",")  # older drivers put slashes in the names of MIG slices
-    index = int(rank) % len(names) if rank.isdecimal() else 0
-    return Path(folder, f"{names[index]}.{suffix}")
 
 
 def provider_public_address(port: int) -> str | None:

@@ -46,7 +46,7 @@ KEYS_BY_SCOPE: Mapping[SettingScope, Mapping[str, str]] = {
         "curriculum": "adaptive weight_max weight_min ema_alpha rebalance_seconds",
         "scheduler": "minimum_share",
         "scheduler.weights": "staleness elo_velocity curriculum quality data_deficit",
-        "jobs": "attempts_max backoff_seconds lease_seconds hang_seconds gpu_slots_per_device trained_by judged_by",
+        "jobs": "attempts_max backoff_seconds lease_seconds hang_seconds trained_by judged_by",
         "safety": "max_consecutive_failures",
         "exchange": "strategy",
     },
@@ -71,7 +71,7 @@ KEYS_BY_SCOPE: Mapping[SettingScope, Mapping[str, str]] = {
 }
 
 # Cluster-wide settings that also depend on the hardware: a node that sets one uses that value for its own jobs
-MACHINE_OVERRIDES = ("training.machines", "training.precision", "jobs.hang_seconds", "jobs.gpu_slots_per_device")
+MACHINE_OVERRIDES = ("training.machines", "training.precision", "jobs.hang_seconds")
 
 
 def get_scope(key: str) -> SettingScope:

@@ -19,8 +19,6 @@ from ringrift_core.config.section_base import SettingsSection
 from ringrift_core.units import DAY_S
 
 MACHINES_MAX = 8  # machines per training run; all weights pass through the link of one of them
-GPU_SLOTS_MAX = 64  # maximum number of jobs that share a GPU
-GpuSlots = Annotated[int, Field(ge=1, le=GPU_SLOTS_MAX)]
 TrustLevelName = Literal["own", "rented", "invited"]  # each level includes the machines of those before it
 SyncStrategyName = Literal["hybrid", "broadcast", "ephemeral", "auto"]
 Sims = Annotated[int, Field(ge=0, le=100_000)]
@@ -238,7 +236,7 @@ class EvaluationSettings(SettingsSection):
         default=8,
         ge=0,
         le=8,
-        description="maximum number of parts of a gauntlet that other nodes may play at the same time; 0: none",
+        description="maximum number of parts of a gauntlet that other cores may play at the same time; 0: none",
     )
     proving_games: int = Field(
         default=64, ge=0, le=100_000, description="canary games that a new champion plays right after it is installed"
@@ -409,10 +407,6 @@ class JobSettings(SettingsSection):
     stop_seconds: float = Field(default=15, ge=0, le=3600, description="time a job gets to exit before it is killed")
     memory_gb_max: JobMemoryLimits = Field(
         default=JobMemoryLimits(), description="memory usage at which a job is stopped"
-    )
-    gpu_slots_per_device: GpuSlots | Literal["auto"] = Field(
-        default="auto",
-        description="number of jobs that may share a GPU; auto: one for selfplay, beside training and matches",
     )
     trained_by: TrustLevelName = Field(
         default="rented",

@@ -13,11 +13,10 @@ from pathlib import Path
 
 import numba
 
-from ringrift_core.config.environment import disable_openmp_spinning, is_background_training
+from ringrift_core.config.environment import disable_openmp_spinning
 from ringrift_core.errors import RingriftError
 from ringrift_core.fallback_reports import reporting_fallbacks
 from ringrift_core.jobs import spec as specs
-from ringrift_core.jobs.runtime.gpu_priority import GpuYieldThrottle
 from ringrift_core.jobs.runtime.lifecycle import ERROR_EXIT_CODE, OUT_OF_MEMORY_EVENT, JobControl
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.torchrun import choose_process_count, is_torchrun_worker, run_local_ranks
@@ -94,11 +93,11 @@ def run_job(spec: specs.AnySpec, control: JobControl) -> None:
     elif isinstance(spec, specs.GauntletSpec):
         from ringrift_core.jobs.gauntlet import run_gauntlet  # noqa: PLC0415 - statistics take a second to import
 
-        run_gauntlet(spec, control.emit, GpuYieldThrottle(control))
+        run_gauntlet(spec, control.emit, control)
     elif isinstance(spec, specs.GauntletPartSpec):
         from ringrift_core.jobs.gauntlet_part import run_gauntlet_part  # noqa: PLC0415
 
-        run_gauntlet_part(spec, control.emit, GpuYieldThrottle(control))
+        run_gauntlet_part(spec, control.emit, control)
     elif isinstance(spec, specs.GauntletVerificationSpec):
         from ringrift_core.jobs.verification import verify_guest_gauntlet  # noqa: PLC0415
 
@@ -106,11 +105,11 @@ def run_job(spec: specs.AnySpec, control: JobControl) -> None:
     elif isinstance(spec, specs.CanarySpec):
         from ringrift_core.jobs.canary import run_canary_matches  # noqa: PLC0415
 
-        run_canary_matches(spec, control.emit, GpuYieldThrottle(control))
+        run_canary_matches(spec, control.emit, control)
     elif isinstance(spec, specs.RatingSpec):
         from ringrift_core.jobs.rating import run_rating  # noqa: PLC0415
 
-        run_rating(spec, control.emit, GpuYieldThrottle(control))
+        run_rating(spec, control.emit, control)
     elif isinstance(spec, specs.ExperimentTrialSpec):
         from ringrift_core.jobs.experiment_trial import run_trial  # noqa: PLC0415
 
@@ -126,7 +125,7 @@ def run_job(spec: specs.AnySpec, control: JobControl) -> None:
     else:
         from ringrift_core.jobs.training import run_training  # noqa: PLC0415 - torch takes seconds to import
 
-        run_training(spec, control.emit, GpuYieldThrottle(control) if is_background_training() else control)
+        run_training(spec, control.emit, control)
 
 
 def ensure_kernels_compiled(kernels: KernelSet, control: JobControl) -> None:

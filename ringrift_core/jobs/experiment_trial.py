@@ -15,7 +15,6 @@ from ringrift_core.evaluation.openings import Opening, OpeningBook, random_openi
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.canary import draw_fresh_openings
 from ringrift_core.jobs.runtime.device_reporter import DeviceReporter
-from ringrift_core.jobs.runtime.gpu_priority import GpuPriorityLease
 from ringrift_core.jobs.runtime.lifecycle import EmitReport, JobStopped, make_raise_if_stopped
 from ringrift_core.jobs.spec import ExperimentTrialSpec
 from ringrift_core.players.factory import build_player_and_evaluator
@@ -92,12 +91,7 @@ def _play_variant_vs_base(
     base, base_net = build_player_and_evaluator(spec.players[0], key, base_rng)
 
     # Compiling only one of two nets would decide a match at equal time.
-    raise_if_stopped = make_raise_if_stopped(DeviceReporter(stopped, emit, [variant_net, base_net], may_compile=False))
-    lease = GpuPriorityLease()
-
-    def beat() -> None:
-        raise_if_stopped()
-        lease.renew()  # the experiment is charged for the whole GPU, so selfplay yields it
+    beat = make_raise_if_stopped(DeviceReporter(stopped, emit, [variant_net, base_net], may_compile=False))
 
     players = [variant, *[base] * (key.players - 1)]
     counts = np.zeros(key.players + 1, np.int64)

@@ -24,7 +24,6 @@ from ringrift_core.errors import InvariantError, StorageError
 from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.runtime.device_reporter import DeviceReporter
-from ringrift_core.jobs.runtime.gpu_priority import SelfplayPauser
 from ringrift_core.jobs.runtime.lifecycle import EmitReport, is_stdout_closed
 from ringrift_core.jobs.runtime.net_reloader import NetReloader
 from ringrift_core.jobs.runtime.recording import open_game_recorder
@@ -76,19 +75,14 @@ def run_selfplay(spec: SelfplaySpec, emit: EmitReport, stopped: Callable[[], boo
 
         with closing(ShardWriter(spec, headers.take, emit)) as writer:
             reported_at = monotonic()
-            pauser = SelfplayPauser()
             stop = StopHandler(spec, writer, emit)
-            ticks = selfplay.play_records(stop.game_numbers())
-            # Do not assign the pauser's generator to a variable: leaving the loop must close it, to free its GPU slot.
-            for games in pauser.iter_ticks_with_pauses(ticks) if models[0].on_gpu else ticks:
+            for games in selfplay.play_records(stop.game_numbers()):
                 writer.add(games)
                 if monotonic() - reported_at >= REPORT_EVERY_S:
                     reported_at = monotonic()
                     if tuner is not None:
-                        selfplay.playing_max = tuner.recompute_limit(
-                            pauser.unpaused_time_s(), selfplay.search.counters.evaluated
-                        )
-                    state = {"paused": pauser.is_paused, "slots": selfplay.playing_max, "search_on": runner.DEVICE}
+                        selfplay.playing_max = tuner.recompute_limit(monotonic(), selfplay.search.counters.evaluated)
+                    state = {"slots": selfplay.playing_max, "search_on": runner.DEVICE}
                     emit(build_totals_report("progress", selfplay, writer) | state)
                     writer.pack_spool_if_due()
                     if (model := reloader.reload_if_changed(models[0])) is not None:
@@ -99,8 +93,7 @@ def run_selfplay(spec: SelfplaySpec, emit: EmitReport, stopped: Callable[[], boo
                         seats[0] = build_seat_info(model, spec)  # and the recorder shares this one
                         selfplay.change([player.evaluator for player in models])
                         emit({"event": "net", "model": model.sha256})
-                should_stop = stopped() if pauser.is_paused else reporter()  # `reporter` may compile and time the net
-                if should_stop and stop.must_end_now():
+                if reporter() and stop.must_end_now():  # `reporter` may compile and time the net
                     break
 
             writer.flush()
@@ -152,7 +145,7 @@ def create_runner(
     from ringrift_core.nn.autotune.compilation import background_heartbeat  # noqa: PLC0415 - imports torch
     from ringrift_core.selfplay.slots import placement  # noqa: PLC0415
 
-    resources = placement.SearchResources(spec.threads, slots_max, spec.gpu_memory_bytes_max, bool(spec.slots))
+    resources = placement.SearchResources(spec.threads, slots_max, are_slots_fixed=bool(spec.slots))
     with background_heartbeat(beat):
         return placement.choose_runner(key, [model.evaluator for model in models], settings, resources)
 

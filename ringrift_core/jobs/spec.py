@@ -94,7 +94,6 @@ class SelfplaySpec(BaseSpec):
     slots_max: Annotated[int, Field(ge=1, le=65_536)] | None = None  # the most games at once if `slots` is None
     memory_bytes_max: Annotated[int, Field(ge=1)] | None = None  # limits the games in play if `slots` is None
     threads: Annotated[int, Field(ge=1, le=1024)] = 1  # cores for the search, unless it runs on a GPU
-    gpu_memory_bytes_max: Annotated[int, Field(ge=1)] | None = None  # for games on a GPU; None: half of what is free
     shard_seconds: Annotated[float, Field(ge=0, le=3600)] = 30.0  # longest wait of a finished game for its shard
     spool: Path | None = None  # folder in which the jobs of a machine pool their games; None: straight to `out`
     pack_seconds: Annotated[float, Field(gt=0, le=60)] | None = None  # interval for packing `spool`; None: a minute

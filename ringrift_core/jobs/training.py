@@ -10,7 +10,7 @@ torchrun each rank takes its part of every batch, and only rank 0 writes files. 
 import hashlib
 import json
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, nullcontext
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import asdict, fields
 from datetime import UTC, datetime, timedelta
 from math import ceil, isfinite
@@ -27,11 +27,9 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.ddp.process_group import CollectiveStopVote, broadcast_file, join_process_group, rank_device
 from ringrift_core.jobs.ddp.step_rate import StepRateReporter
 from ringrift_core.jobs.diloco_coordinator import DilocoCoordinator
-from ringrift_core.jobs.runtime.gpu_priority import GpuPriorityLease, pause_other_gpu_jobs
 from ringrift_core.jobs.runtime.lifecycle import EmitReport
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.nn.autotune.speed_measurement import TunedSettings
-from ringrift_core.nn.backends import cuda_devices
 from ringrift_core.nn.formats.checkpoint import Checkpoint, load_checkpoint, round_to_bfloat16, save_checkpoint
 from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.nn.net import Net
@@ -165,7 +163,7 @@ class TrainingSession:
             self._barrier()
         sample_source = make_benchmark_source(self._make_sample_stream(self._window), self._builder)
         rank_batch = spec.batch // rank.world_size
-        benchmark = TrainingStepBenchmark(self._net, self._device, rank_batch, sample_source, pause_other_gpu_jobs)
+        benchmark = TrainingStepBenchmark(self._net, self._device, rank_batch, sample_source)
         threads = self._cores if self._device.type == "cpu" else 1  # with a GPU, cores replay the window
         tuned = tune_training_settings(
             benchmark, TuningOptions(spec.precision, threads), spec.out / run_folder.TUNED_FILE
@@ -193,15 +191,9 @@ class TrainingSession:
             if metrics is not None:
                 metrics.close()
 
-    @contextmanager
-    def open_batches(self) -> Iterator[Iterator[Batch]]:
-        """Provide this rank's batches from the stream's cursor on. Other jobs yield the GPU while they are taken."""
-        lease = GpuPriorityLease(read_busy_percent=lambda: cuda_devices.gpu_busy_percent(self._device))
-        with open_batch_feed(self._stream, self._builder, self._rank, self.trainer.step_number) as batches:
-            # Selfplay's share of the GPU is adjusted by the step time. With several ranks, other GPUs affect that time
-            # too, so selfplay pauses completely.
-            yield lease.renew_per_batch(batches, shared=self._rank.world_size == 1)
-            lease.release()
+    def open_batches(self) -> AbstractContextManager[Iterator[Batch]]:
+        """Provide this rank's batches from the stream's cursor on."""
+        return open_batch_feed(self._stream, self._builder, self._rank, self.trainer.step_number)
 
     def _run_steps(self, batches: Iterator[Batch], metrics: MetricsWriter | None, stopped: Callable[[], bool]) -> bool:
         """Make the remaining steps. Return True when all are made, or False if the run was stopped first."""

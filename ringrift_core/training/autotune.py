@@ -5,7 +5,6 @@ slower when a net is small or a core is busy with something else. fp16 is for GP
 """
 
 from collections.abc import Callable
-from contextlib import AbstractContextManager, nullcontext
 from copy import deepcopy
 from dataclasses import dataclass
 from functools import cache, partial
@@ -80,7 +79,6 @@ class TrainingStepBenchmark:
     device: torch.device
     batch: int
     sample: BatchSource
-    quiet: Callable[[], AbstractContextManager[None]] = nullcontext  # pauses other work on the device
 
     def time_steps(self, precision: str, threads: int, rows: int) -> TunedSettings:
         """Measure the speed of steps with `rows` samples."""
@@ -95,11 +93,10 @@ class TrainingStepBenchmark:
             if on_gpu:
                 cuda_devices.synchronize(self.device)
 
-        step(*warm_up_batch)  # loading kernels takes seconds, in which others can still use the device
+        step(*warm_up_batch)  # loads the kernels
         if on_gpu:
             step(*warm_up_batch)  # records the graph
-        with self.quiet():
-            speed = measure_throughput(partial(step, *sample), rows, warm_up=lambda: None)
+        speed = measure_throughput(partial(step, *sample), rows, warm_up=lambda: None)
         return TunedSettings(precision, self.batch, speed, threads)
 
 

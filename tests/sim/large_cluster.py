@@ -1,6 +1,6 @@
 """A simulated cluster of many machines: it starts, trains, loses a third of its machines and gets them back.
 
-`python -m tests.sim.large_cluster MACHINES CORES` prints a JSON line. Times in seconds are virtual; those in
+`python -m tests.sim.large_cluster MACHINES GPUS` prints a JSON line. Times in seconds are virtual; those in
 milliseconds are CPU time of the shipped deciders.
 """
 
@@ -16,6 +16,7 @@ from tests.sim.cluster.simulator import ClusterSim, SimPlan
 
 GAME = "hex8_2p"
 WRITE_S = (0.001, 0.002)  # for one command of a decision; the leader writes 128 at a time
+CORES_PER_GPU = 32
 LIMIT_S = 600.0
 LOOK_S = 1.0
 AWAY_S = 120.0
@@ -25,10 +26,10 @@ AWAY_S = 120.0
 class LargeClusterResult:
     """How the cluster did."""
 
-    all_busy_s: float  # from the start until every core has a job
+    all_busy_s: float  # from the start until every GPU has a job
     jobs: int  # at that time
     training_s: float  # from when a training is due until it runs
-    calm_after_loss_s: float  # until no job is assigned to a lost machine or waits, and all other cores are busy
+    calm_after_loss_s: float  # until no job is assigned to a lost machine or waits, and all other GPUs are busy
     calm_after_return_s: float
     commands_per_s: float  # while nothing happens
     slowest_ms: dict[str, float]  # by decider
@@ -44,22 +45,21 @@ def seconds_until(sim: ClusterSim, holds: Callable[[], bool]) -> float:
 
 
 def is_calm(sim: ClusterSim) -> bool:
-    """Whether every core of the machines that are up runs a job, and there is no other selfplay job."""
+    """Whether every GPU of the machines that are up runs a job, and there is no other selfplay job."""
     up = [node for node in sim.nodes.values() if node.up]
     running = {name for node in up for name in node.running}
-    return all(sum(it.job.cores for it in node.running.values()) == node.cores for node in up) and all(
+    return all(sum(it.job.gpus for it in node.running.values()) == node.gpus for node in up) and all(
         job.id in running for job in sim.state.jobs.active_for_game(GAME, "selfplay")
     )
 
 
-def run(machines: int, cores: int, calm_s: float = AWAY_S) -> LargeClusterResult:
+def run(machines: int, gpus: int, calm_s: float = AWAY_S) -> LargeClusterResult:
     """Simulate a cluster that begins with a net."""
     settings = Settings.model_validate({"games": (GAME,)})
-    nodes = {f"n{number:04d}": cores for number in range(machines)}
+    nodes = {f"n{number:04d}": CORES_PER_GPU * gpus for number in range(machines)}
     polled_s = dict.fromkeys(("JOB_REAPER", "QUEUE_POPULATOR", "DISPATCHER"), 1.0)  # as on a real node
-    # A rating would take a core from a team that is already queued. All cores are then busy, but that team waits.
-    without = frozenset({"RATINGS"})
-    sim = ClusterSim(SimPlan(1, settings, nodes, write_s=WRITE_S, wake_s=1.0, polled_s=polled_s, without=without))
+    plan = SimPlan(1, settings, nodes, gpus=dict.fromkeys(nodes, gpus), write_s=WRITE_S, wake_s=1.0, polled_s=polled_s)
+    sim = ClusterSim(plan)
     sim.force(GAME, 1000.0)
     all_busy_s, jobs = seconds_until(sim, lambda: is_calm(sim)), len(sim.state.jobs.active)
 
@@ -90,10 +90,10 @@ def main() -> None:
     """Run it."""
     parser = argparse.ArgumentParser(prog="python -m tests.sim.large_cluster")
     parser.add_argument("machines", type=int)
-    parser.add_argument("cores", type=int)
+    parser.add_argument("gpus", type=int)
     asked = parser.parse_args()
     gc.disable()  # a collection would look at all simulated machines, and count as time of a decider
-    print(json.dumps(asdict(run(asked.machines, asked.cores))))
+    print(json.dumps(asdict(run(asked.machines, asked.gpus))))
 
 
 if __name__ == "__main__":

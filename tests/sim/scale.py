@@ -16,7 +16,7 @@ from tests.sim.cluster.simulator import ClusterSim, SimPlan
 GAME = "hex8_2p"
 HOUR_S = 3600.0
 LOOK_S = 10.0
-BEGIN_S = 15.0  # of a selfplay job, in which its core waits
+BEGIN_S = 15.0  # of a selfplay job, in which its GPU or core waits
 
 
 def plan_of(
@@ -48,7 +48,7 @@ class LastHourStats:
     longest_without_net_s: float  # since the first net, because runs that change the size are rare
     nets: int
     samples_per_row: float
-    lost: float  # share of the time in which a core, with its part of a GPU, did nothing
+    lost: float  # share of the time in which a GPU, or a core of a laptop, did nothing
     commands_per_s: float
     simulations: int
     size: str
@@ -60,8 +60,10 @@ def last_hour(sim: ClusterSim, count: int) -> LastHourStats:
     busy_s = all_s = 0.0
     for _ in range(int(HOUR_S / LOOK_S)):
         sim.run(LOOK_S)
-        all_s += LOOK_S * sum(node.cores for node in sim.nodes.values())
-        busy_s += LOOK_S * sum(it.job.cores for node in sim.nodes.values() for it in node.running.values())
+        all_s += LOOK_S * sum(node.gpus or node.cores for node in sim.nodes.values())
+        busy_s += LOOK_S * sum(
+            it.job.gpus if node.gpus else it.job.cores for node in sim.nodes.values() for it in node.running.values()
+        )
     learner, jobs = sim.state.learner(GAME), sim.state.jobs
     made = [net for net in learner.nets.values() if net.at >= began]
     selfplay = [job for job in (*jobs.active.values(), *jobs.finished.values()) if job.kind == "selfplay"]

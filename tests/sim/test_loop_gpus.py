@@ -10,7 +10,7 @@ GAME = "hex8_2p"
 LOOK_S = 20.0
 
 
-def test_selfplay_keeps_the_gpus_busy_training_always_has_one_and_no_core_idles():
+def test_selfplay_keeps_the_gpus_busy_and_training_always_has_one():
     settings = Settings.model_validate(
         {
             "games": (GAME,),
@@ -19,22 +19,20 @@ def test_selfplay_keeps_the_gpus_busy_training_always_has_one_and_no_core_idles(
         }
     )
     sim = ClusterSim(SimPlan(3, settings, {"c": 4, "g": 4}, gpus={"g": 2}))
-    looks = busy = trained = trained_on_gpu = idle_cores = 0
+    looks = busy = trained = trained_on_gpu = 0
     for _ in range(int(3600 / LOOK_S)):
         sim.run(LOOK_S)
         if sim.state.learner(GAME).current is None:
             continue
         node = sim.nodes["g"]
         looks += 1
-        busy += len({it.gpu for it in node.running.values() if it.gpu is not None})
+        busy += sum(it.job.gpus for it in node.running.values())
         trainings = [it for node in sim.nodes.values() for it in node.running.values() if it.job.kind == "training"]
         trained += len(trainings)
-        trained_on_gpu += sum(it.gpu is not None for it in trainings)
-        idle_cores += 8 - sum(len(node.running) for node in sim.nodes.values())
+        trained_on_gpu += sum(it.job.gpus > 0 for it in trainings)
     assert len(sim.state.learner(GAME).reigns) > 1
     assert trained_on_gpu == trained > 0
     assert busy / looks == pytest.approx(2, abs=0.2)
-    assert idle_cores / looks < 1, "the time that jobs take to end and to begin"
 
 
 def lan(mbit):
@@ -60,7 +58,7 @@ def test_a_group_outlasts_a_rank_and_the_leader_and_beats_one_machine():
     sim = lan(10_000)
     run, helpers = run_until_grouped(sim)
     sim.run(10)
-    assert [node.sharing.selfplay_share for node in sim.nodes.values()] == [0] * 4
+    assert not sim.state.jobs.active_for_game(GAME, "selfplay")
     sim.nodes[helpers[0].node].crash(600)
     sim.control.restart()
     sim.run(run.pace.alone_s)

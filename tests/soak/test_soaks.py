@@ -15,7 +15,7 @@ from tests.tiers.cost_table import ROOT
 
 MAKEFILE = (ROOT / "Makefile").read_text()
 # Programs that the soaks start
-PARTS = ("tests.soak.gpu_ledger", "tests.soak.harness.demo_steps", "tests.killer.__main__")
+PARTS = ("tests.soak.harness.demo_steps", "tests.killer.__main__")
 
 
 class ArgumentsAcceptedError(Exception):

@@ -2,6 +2,7 @@
 
 The plan says when a test is due (recipe.py), and `evaluation.time_share` caps that in two ways. A pause follows each
 match. And since games may take turns on the cores, a game's own selfplay and training must pay for its matches.
+Neither applies in a cluster with GPUs, where matches run on cores that learning does not need.
 """
 
 from collections.abc import Iterable
@@ -28,6 +29,8 @@ CANARY_INTERVAL_S_MAX = 86_400.0
 
 def gauntlet_time_share(state: ClusterState, game: str, share: float) -> float:
     """The share of the time that gauntlets may take: `share`, or at least FIRST_CHAMPION_SHARE without a champion."""
+    if state.working_gpus:
+        return FULL_TIME_SHARE
     return max(share, FIRST_CHAMPION_SHARE) if state.learner(game).champion is None else share
 
 

@@ -120,7 +120,9 @@ class RatingScheduler:
             return 0.0
         if reign.kind == "gate" and previous.queued_at < reign.at:  # the gauntlet has waited already
             return 0.0
-        return evaluation_cooldown_s([previous], self._settings.evaluation.time_share, now)
+        return (
+            0.0 if state.working_gpus else evaluation_cooldown_s([previous], self._settings.evaluation.time_share, now)
+        )
 
     def _games_per_opponent(self, game: str) -> int:
         evaluation = self._settings.evaluation

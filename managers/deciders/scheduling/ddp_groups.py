@@ -91,7 +91,7 @@ class DdpGroupPlanner:
 
     def usable_rank_count(self, host: Member, batch: int, cores: int = 1) -> int:
         """Count the ranks that a long run on `host` can use: one per GPU, or one per machine without GPUs."""
-        return self.group_size(host, batch, cores).machines * max(1, gpus_used_for_batch(host, batch))
+        return self.group_size(host, batch, cores).machines * max(1, gpus_used_for_batch(host.gpus, batch))
 
     def machines_max(self, batch: int) -> int:
         """The size of the largest group for a batch size."""
@@ -106,7 +106,7 @@ class DdpGroupPlanner:
     def _hardware_mismatch(self, member: Member, host: Member, batch: int, cores: int) -> str:
         if bool(member.gpus) != bool(host.gpus):
             return "has no GPU" if host.gpus else "has a GPU, but the run is on a CPU"
-        if member.gpus < gpus_used_for_batch(host, batch):
+        if member.gpus < gpus_used_for_batch(host.gpus, batch):
             return "has fewer GPUs than the run uses on each machine"
         if self._is_auto and not host.gpus and 2 * member.cores <= min(cores, host.cores):
             return "has too few cores to keep up"
@@ -117,7 +117,7 @@ class DdpGroupPlanner:
         samples_per_rank = 1
         if self._is_auto:
             samples_per_rank = SAMPLES_PER_DEVICE if host.gpus else SAMPLES_PER_CPU_RANK
-        samples_per_machine = samples_per_rank * max(1, gpus_used_for_batch(host, batch))
+        samples_per_machine = samples_per_rank * max(1, gpus_used_for_batch(host.gpus, batch))
         if batch < 2 * samples_per_machine:
             return GroupSize(1, f"its batch of {batch} fits one machine (training.batch_size)")
         return GroupSize(batch // samples_per_machine)
@@ -138,7 +138,7 @@ class DdpGroupPlanner:
         return GroupSize(max(2, (1 + len(peers)) // active_run_count(self._state, self._settings)))
 
 
-def gpus_used_for_batch(member: Member, batch: int) -> int:
-    """Count the GPUs that a run uses on a machine: the most that split the batch into equal, large enough parts."""
-    gpus_max = min(member.gpus, max(1, batch // SAMPLES_PER_DEVICE))
+def gpus_used_for_batch(gpus: int, batch: int) -> int:
+    """Count how many of a machine's GPUs a run uses: the most that split the batch into equal, large enough parts."""
+    gpus_max = min(gpus, max(1, batch // SAMPLES_PER_DEVICE))
     return next((count for count in range(gpus_max, 0, -1) if batch % count == 0), 0)

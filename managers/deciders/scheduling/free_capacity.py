@@ -1,12 +1,11 @@
-"""FreeCapacity: the cores, GPU slots and memory that a node has left while the Dispatcher assigns jobs."""
+"""FreeCapacity: the cores, GPUs and memory that a node has left while the Dispatcher assigns jobs."""
 
 import math
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from managers.deciders.scheduling.job_resources import job_devices_max, job_memory_bytes, uses_gpu
-from managers.deciders.scheduling.teams import is_preemptible, process_count
-from managers.deciders.scheduling.trial_scheduler import member_trial_slots
+from managers.deciders.scheduling.ddp_groups import gpus_used_for_batch
+from managers.deciders.scheduling.job_resources import is_open_ended, is_preemptible, job_memory_bytes, uses_gpu
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.unschedulable_reasons import INSUFFICIENT_MEMORY
 from managers.state.commands import Assign, Cancel, CommandPayload
@@ -34,6 +33,7 @@ TOO_FEW_CORES = _unschedulable_reason("InsufficientCores", "too few cores")
 TOO_LITTLE_MEMORY = _unschedulable_reason(INSUFFICIENT_MEMORY, "too little memory")
 ALREADY_TRAINING = _unschedulable_reason("AlreadyTraining", "is already training a net")
 NO_GPU = _unschedulable_reason("NoGpu", "no GPU is available")
+HAS_GPU = _unschedulable_reason("HasGpu", "it plays selfplay on its GPUs")
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,72 +43,73 @@ class ReportedCapacity:
     memory_free_bytes: int
     gpus: int  # number of working GPUs that jobs may use
     jobs: frozenset[str]  # the jobs that were running, whose memory is already deducted from `memory_free_bytes`
-    on_gpu: frozenset[str]  # the jobs that were granted a GPU
 
 
 @dataclass(slots=True)
 class FreeCapacity:
     """What a node has left for jobs.
 
-    Selfplay gets free GPU slots only. Other jobs may also use the slots that selfplay has, and share the device with
-    it: the node grants devices by the same rule (managers/jobs/gpu/allocator.py).
+    GPUs and cores are booked separately, so a job on cores never takes a GPU from selfplay. The processes that feed
+    the GPUs run on the cores that are kept for selfplay.
     """
 
     member: Member
+    gpus: int  # usable ones, taken or not
+    free_gpus: int
     free_cores: int
     other_cores: int  # cores of jobs other than selfplay and trials
     gauntlet_cores: int  # the part of `other_cores` that gauntlets have; a training run does not wait for it
     other_cores_max: int  # limit of `other_cores`: the rest is kept for selfplay
-    slots: int  # all GPU slots, taken or not
-    on_gpu: dict[str, Job]  # the jobs that have a slot for each of their processes, by name
     memory_bytes: float  # memory that is left for further jobs
-    selfplay: list[Job]  # preemptible jobs; the last one is cancelled first
+    selfplay: list[Job]  # preemptible jobs, the newest last
     memory_max_bytes: float  # memory that would be free if no job ran
     is_training: bool  # it has a training or helper job
     trials: int = 0  # number of experiment trials on the node
     assigned_cores: int = 0  # cores that this decision has assigned
-    reserved: bool = False  # reserved for a job that has waited long: only selfplay and canaries may still begin
+    reserved: bool = False  # its cores are kept for a job that has waited long: only selfplay and canaries get any
 
     @classmethod
     def from_member(
-        cls,
-        member: Member,
-        running: Sequence[Job],
-        kept_for_selfplay: int,
-        slots: int,
-        machine: ReportedCapacity | None,
+        cls, member: Member, running: Sequence[Job], kept_for_selfplay: int, machine: ReportedCapacity | None
     ) -> "FreeCapacity":
-        """The free capacity of a node that has the `running` jobs and GPUs with this many `slots`.
-
-        The smallest selfplay job is the first to be cancelled, and of equal ones the youngest; those on a GPU are last.
-        """
-        on_gpu = {job.id: job for job in jobs_on_gpu(running, slots, machine)}
-        free_bytes = free_memory_bytes(member, running, machine, gpus=slots > 0)
+        """The free capacity of a node that has the `running` jobs."""
+        gpus = usable_gpus(member, machine)
+        on_cores = [job for job in running if not job.gpus]
+        free_bytes = free_memory_bytes(member, running, machine)
         return cls(
             member,
-            free_cores=member.cores - sum(job.cores for job in running),
-            other_cores=sum(job.cores for job in running if job.kind not in ON_SELFPLAY_CORES),
+            gpus=gpus,
+            free_gpus=gpus - sum(job.gpus for job in running),
+            free_cores=member.cores - sum(job.cores for job in on_cores),
+            other_cores=sum(job.cores for job in on_cores if job.kind not in ON_SELFPLAY_CORES),
             gauntlet_cores=sum(job.cores for job in running if job.kind in GAUNTLET_KINDS),
             other_cores_max=member.cores - kept_for_selfplay,
-            slots=slots,
-            on_gpu=on_gpu,
             memory_bytes=free_bytes,
-            selfplay=sorted(
-                (job for job in running if is_preemptible(job)),
-                key=lambda job: (job.id not in on_gpu, -job.cores, start_time_key(job)),
-            ),
-            memory_max_bytes=free_bytes + sum(job_memory_bytes(job, gpus=slots > 0) for job in running),
+            selfplay=sorted(filter(is_preemptible, running), key=lambda job: job.started_at or NOT_STARTED),
+            memory_max_bytes=free_bytes + sum(map(_booked_bytes, running)),
             is_training=any(job.process_kind == "training" for job in running),
             trials=sum(job.kind == "trial" for job in running),
         )
 
+    def gets_gpu(self, job: Job) -> bool:
+        """Whether a job would compute on a GPU here, and not on cores."""
+        return self.gpus > 0 and uses_gpu(job.task)
+
     def job_cores(self, job: Job) -> int:
-        """The cores that a job gets here; one that requests more than the node has gets all of them."""
-        return min(job.cores, self.member.cores)
+        """The cores that a job books here; one that requests more than the node has gets all of them."""
+        return 0 if self.gets_gpu(job) else min(job.cores, self.member.cores)
 
     def job_memory_needed(self, job: Job) -> int:
         """The memory that a job needs here."""
-        return job_memory_bytes(job, gpus=self.slots > 0)
+        return job_memory_bytes(job.task, on_gpu=self.gets_gpu(job))
+
+    def available_gpus(self, job: Job) -> int:
+        """The GPUs that a job could have here, if need be by preempting selfplay."""
+        return self.free_gpus + sum(victim.gpus for victim in self._victims(job)) if self.gets_gpu(job) else 0
+
+    def is_playing_on_gpu(self, game: str) -> bool:
+        """Whether a GPU here is playing selfplay of a game."""
+        return any(job.gpus and job.game == game for job in self.selfplay)
 
     def can_fit(self, job: Job) -> bool:
         """Whether a job can begin here, if need be after selfplay jobs were cancelled for it."""
@@ -116,12 +117,24 @@ class FreeCapacity:
 
     def unschedulable_reason(self, job: Job) -> Condition | None:
         """Why a job cannot begin here; None when it can."""
-        cores = self.job_cores(job)
-        if process_count(job) > self.member.cores:  # this team was sized for a larger machine
-            return TOO_FEW_CORES
-        if reason := self._optional_job_wait_reason(job):
+        if is_child_task(job.task) and self.is_training:
+            return ALREADY_TRAINING
+        if reason := self._gpu_wait_reason(job) if self.gets_gpu(job) else self._core_wait_reason(job):
             return reason
+        return TOO_LITTLE_MEMORY if self._available_bytes(job) < self.job_memory_needed(job) else None
 
+    def _gpu_wait_reason(self, job: Job) -> Condition | None:
+        if is_preemptible(job) and is_open_ended(job) and not job.gpus:  # it was queued for a machine without GPUs
+            return HAS_GPU
+        return NO_GPU if self.available_gpus(job) < _count_required_gpus(job) else None
+
+    def _core_wait_reason(self, job: Job) -> Condition | None:
+        is_gpu_selfplay = is_preemptible(job) and is_open_ended(job) and job.gpus
+        is_gpu_helper = is_child_task(job.task) and self.member.gpus
+        if is_gpu_selfplay or is_gpu_helper or (job.task.kind == "trial" and job.task.needs_gpu):
+            return NO_GPU
+
+        cores = self.job_cores(job)
         if job.kind not in {"selfplay", "canary"}:  # a canary is short, and a rollback may depend on it
             if self.reserved:
                 return CORES_RESERVED
@@ -129,32 +142,27 @@ class FreeCapacity:
             other_cores = self.other_cores - (self.gauntlet_cores if job.kind == "training" else 0)
             if job.kind != "trial" and other_cores > 0 and other_cores + cores > self.other_cores_max:
                 return SELFPLAY_SHARE if self.other_cores_max < self.member.cores else TOO_FEW_CORES
+        available_cores = self.free_cores + sum(victim.cores for victim in self._victims(job))
+        return TOO_FEW_CORES if available_cores < cores else None
 
-        # What selfplay holds counts as free for a job that may preempt it.
-        free_cores = self.free_cores
-        free_bytes = self.memory_bytes
-        if not is_preemptible(job):
-            free_cores += sum(victim.cores for victim in self.selfplay)
-            free_bytes += sum(map(self.job_memory_needed, self.selfplay))
-        if free_cores < cores:
-            return TOO_FEW_CORES
-        return TOO_LITTLE_MEMORY if free_bytes < self.job_memory_needed(job) else None
+    def _victims(self, job: Job) -> list[Job]:
+        """The selfplay that a job may preempt; the last one is cancelled first."""
+        if is_preemptible(job):
+            return []
+        if not self.gets_gpu(job):
+            return [victim for victim in self.selfplay if not victim.gpus]
+        # Other games keep their turns if possible, and the turn that has lasted longest ends first.
+        on_gpus = [victim for victim in reversed(self.selfplay) if victim.gpus]
+        return sorted(on_gpus, key=lambda victim: victim.game == job.game)
 
-    def _optional_job_wait_reason(self, job: Job) -> Condition | None:
-        """Why a helper or trial must wait, rather than compute slowly here."""
-        if is_child_task(job.task) and (self.is_training or (self.member.gpus and not self.uses_gpu_slots_well(job))):
-            return ALREADY_TRAINING if self.is_training else NO_GPU
-        if job.task.kind == "trial" and (job.task.needs_gpu or self.slots):
-            fits = self.uses_gpu_slots_well(job) and self.trials < member_trial_slots(self.member, needs_gpu=True)
-            return None if fits else NO_GPU
-        return None
+    def _available_bytes(self, job: Job) -> float:
+        return self.memory_bytes + sum(map(_booked_bytes, self._victims(job)))
 
     def explain_unschedulable(self, job: Job) -> str:
         """Why a job cannot begin here, as a message for people; "" when it can."""
         condition = self.unschedulable_reason(job)
         if condition is TOO_LITTLE_MEMORY:
-            preemptible_bytes = 0 if is_preemptible(job) else sum(map(self.job_memory_needed, self.selfplay))
-            left_gb = max(0.0, self.memory_bytes + preemptible_bytes) / GB
+            left_gb = max(0.0, self._available_bytes(job)) / GB
             needed_gb = self.job_memory_needed(job) / GB
             return f"has {left_gb:.2f} GB of memory left for jobs; the job needs {needed_gb:.2f} GB"
         if condition is TOO_FEW_CORES:
@@ -162,41 +170,20 @@ class FreeCapacity:
             return f"{free_cores} of {self.member.cores} cores are free; the job needs {self.job_cores(job)}"
         return "" if condition is None else condition.message
 
-    def uses_gpu_slots_well(self, job: Job) -> bool:
-        """Whether placing a job here makes good use of the GPUs.
-
-        A job with a net must find a GPU slot. Any other job must leave a free core for each free GPU slot.
-        """
-        if not uses_gpu(job.task):
-            free_slots = self.slots - sum(map(process_count, self.on_gpu.values()))
-            return self.free_cores - self.job_cores(job) >= free_slots
-        competitors = [other for other in self.on_gpu.values() if job.kind == "selfplay" or other.kind != "selfplay"]
-        return sum(map(process_count, competitors)) < self.slots
-
-    @property
-    def has_gpu_without_training(self) -> bool:
-        """Whether this node has a GPU that no training run is using."""
-        trainings = (job for job in self.on_gpu.values() if job.process_kind == "training")
-        return sum(job_devices_max(job.task) for job in trainings) < self.member.gpus
-
     def reserve_and_assign(self, job: Job) -> list[CommandPayload]:
         """Reserve capacity for a job, and return its commands: selfplay jobs to cancel, then the assignment."""
+        gpus = self._choose_gpu_count(job)
         cores = self.job_cores(job)
         needed_bytes = self.job_memory_needed(job)
 
         # Preempt selfplay until the job fits.
         commands = list[CommandPayload]()
-        is_pinned_selfplay = job.kind == "selfplay" and job.pinned_node is not None
-        if is_pinned_selfplay and uses_gpu(job.task) and not self.uses_gpu_slots_well(job):
-            gpu_selfplay_jobs = [other for other in self.selfplay if other.id in self.on_gpu]
-            if gpu_selfplay_jobs:
-                commands.append(self._preempt_selfplay(gpu_selfplay_jobs[-1], job))
-        while self.free_cores < cores or self.memory_bytes < needed_bytes:
-            commands.append(self._preempt_selfplay(self.selfplay[-1], job))
+        victims = self._victims(job)
+        while (self.free_gpus < gpus if gpus else self.free_cores < cores) or self.memory_bytes < needed_bytes:
+            commands.append(self._preempt_selfplay(victims.pop(), job))
 
         # Book the job, so that later jobs of this decision see what is left.
-        if uses_gpu(job.task) and self.uses_gpu_slots_well(job):
-            self.on_gpu[job.id] = job
+        self.free_gpus -= gpus
         self.free_cores -= cores
         self.memory_bytes -= needed_bytes
         self.assigned_cores += cores
@@ -207,14 +194,32 @@ class FreeCapacity:
             self.gauntlet_cores += cores
         if job.kind == "trial":
             self.trials += 1
-        return [*commands, Assign(job=job.id, node=self.member.node, session=self.member.session)]
+        return [*commands, Assign(job=job.id, node=self.member.node, session=self.member.session, gpus=gpus)]
+
+    def _choose_gpu_count(self, job: Job) -> int:
+        """A run with a large batch gets several GPUs, but only those that are free or play its own game."""
+        if not self.gets_gpu(job):
+            return 0
+        if job.task.kind != "training":
+            return _count_required_gpus(job)
+        own_gpus = sum(victim.gpus for victim in self._victims(job) if victim.game == job.game)
+        return gpus_used_for_batch(max(1, self.free_gpus + own_gpus), job.task.batch)
 
     def _preempt_selfplay(self, victim: Job, job: Job) -> Cancel:
         self.selfplay = [other for other in self.selfplay if other is not victim]
-        self.free_cores += victim.cores
-        self.memory_bytes += self.job_memory_needed(victim)
-        self.on_gpu.pop(victim.id, None)
+        self.free_gpus += victim.gpus
+        self.free_cores += 0 if victim.gpus else victim.cores
+        self.memory_bytes += _booked_bytes(victim)
         return Cancel(job=victim.id, reason=f"stopped to make room for {job.id}")
+
+
+def _count_required_gpus(job: Job) -> int:
+    """The fewest GPUs that a job can start with. A DDP helper needs as many as its run has."""
+    return max(1, job.task.devices) if job.task.kind == "helper" else 1
+
+
+def _booked_bytes(job: Job) -> int:
+    return job_memory_bytes(job.task, on_gpu=job.gpus > 0)
 
 
 def usable_gpus(member: Member, machine: ReportedCapacity | None) -> int:
@@ -222,24 +227,7 @@ def usable_gpus(member: Member, machine: ReportedCapacity | None) -> int:
     return member.gpus if machine is None else min(member.gpus, machine.gpus)
 
 
-def start_time_key(job: Job) -> float:
-    """When a job began, for sorting; NOT_STARTED if it has not."""
-    return job.started_at or NOT_STARTED
-
-
-def jobs_on_gpu(running: Iterable[Job], slots: int, machine: ReportedCapacity | None) -> list[Job]:
-    """The jobs that have a GPU slot by the node's latest heartbeat, and newer ones that will get the slots left."""
-    gpu_jobs = sorted((job for job in running if uses_gpu(job.task)), key=start_time_key)
-    if machine is None:
-        return gpu_jobs[:slots]
-    unreported_jobs = [job for job in gpu_jobs if job.id not in machine.jobs]
-    slot_holders = [job for job in gpu_jobs if job.id in machine.on_gpu]
-    return [*slot_holders, *unreported_jobs[: max(0, slots - len(slot_holders))]]
-
-
-def free_memory_bytes(
-    member: Member, running: Collection[Job], machine: ReportedCapacity | None, *, gpus: bool
-) -> float:
+def free_memory_bytes(member: Member, running: Collection[Job], machine: ReportedCapacity | None) -> float:
     """Bytes left for further jobs; infinite where the node reports no memory.
 
     The lower of two figures: the node's memory minus the needs of all its jobs, and the free memory in its latest
@@ -247,8 +235,8 @@ def free_memory_bytes(
     """
     left_bytes = math.inf
     if member.memory_bytes:
-        left_bytes = member.memory_bytes - sum(job_memory_bytes(job, gpus=gpus) for job in running)
+        left_bytes = member.memory_bytes - sum(map(_booked_bytes, running))
     if machine is not None:
-        unreported_bytes = (job_memory_bytes(job, gpus=gpus) for job in running if job.id not in machine.jobs)
+        unreported_bytes = (_booked_bytes(job) for job in running if job.id not in machine.jobs)
         left_bytes = min(left_bytes, machine.memory_free_bytes - sum(unreported_bytes))
     return left_bytes

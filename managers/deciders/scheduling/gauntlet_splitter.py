@@ -1,7 +1,10 @@
-"""GauntletSplitter: lets other nodes play chunks of a running gauntlet in advance, as jobs of the kind "part".
+"""GauntletSplitter: lets other cores play chunks of a running gauntlet in advance, as jobs of the kind "part".
 
 Parts are optional. The gauntlet's own node goes through the chunks in order, uses those that other nodes have played
 and plays the missing ones itself. So a part is tried only once, and is cancelled when the gauntlet no longer needs it.
+
+A node without GPUs takes one part, and none of its own gauntlet, because its cores play selfplay. The spare cores of a
+node with GPUs are idle, so each of them takes a part.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -10,6 +13,7 @@ from managers.audit.trust import TrustPolicy
 from managers.deciders.decision import Decision, backoff_condition
 from managers.deciders.scheduling.cpu_trainers import find_dedicated_trainers
 from managers.deciders.scheduling.gauntlet_parts import PendingChunk, find_gauntlet_part_jobs, part_chunk
+from managers.deciders.scheduling.job_dispatcher import parent_gauntlet_node
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
@@ -56,7 +60,7 @@ class GauntletSplitter:
         now: float,
     ) -> Decision:
         parts = find_gauntlet_part_jobs(state, job)
-        cancellations = tuple(_cancel_unneeded_parts(job, parts, ahead))
+        cancellations = tuple(_cancel_unneeded_parts(state, job, parts, ahead))
         cancelled_ids = {payload.job for payload in cancellations}
         parts_max = self._parts_max(state, job, unfit)
         if not ahead or not parts_max:
@@ -76,35 +80,36 @@ class GauntletSplitter:
         return Decision((*cancellations, *enqueues))
 
     def _parts_max(self, state: ClusterState, job: Job, unfit: Mapping[str, str]) -> int:
-        """How many parts may be active: one per other node with a spare core, at most `evaluation.split_max`."""
+        """How many parts may be active: one per spare core, at most `evaluation.split_max`."""
         running = state.jobs.assigned_by_node()
         trainers = find_dedicated_trainers(state, self._settings)
         helpers = (
             member
             for member in state.members.values()
-            if member.node != job.node
+            if (member.node != job.node or member.gpus)
             and member.node not in unfit
             and member.node not in trainers
             and not self._trust.refusal_reason(member.origin, "part")
             and not _is_rental_on_other_games(member, job.game, running.get(member.node, ()))
-            and self._has_spare_core(member, running.get(member.node, ()))
         )
-        return min(self._settings.evaluation.split_max, sum(1 for _ in helpers))
+        spare_cores = sum(self._count_spare_cores(member, running.get(member.node, ())) for member in helpers)
+        return min(self._settings.evaluation.split_max, spare_cores)
 
-    def _has_spare_core(self, member: Member, running: Iterable[Job]) -> bool:
-        """Whether a node has a core for a part beside its other jobs and the cores that are reserved for selfplay.
+    def _count_spare_cores(self, member: Member, running: Iterable[Job]) -> int:
+        """Count the cores that a node has for parts beside its other jobs and those that are reserved for selfplay.
 
-        Selfplay, trials and other parts do not count as jobs. A node without other jobs always has one.
+        Selfplay, trials and other parts do not count as jobs.
         """
-        if member.draining or not member.cores:
-            return False
-        busy_cores = sum(job.cores for job in running if job.kind not in {"selfplay", "part", "trial"})
-        return not busy_cores or busy_cores + 1 <= member.cores - self._scheduler.reserved_cores(member)
+        if member.draining:
+            return 0
+        busy_cores = sum(job.cores for job in running if job.kind not in {"selfplay", "part", "trial"} and not job.gpus)
+        spare_cores = max(0, member.cores - self._scheduler.reserved_cores(member) - busy_cores)
+        return spare_cores if member.gpus else min(1, spare_cores)
 
 
 def _is_rental_on_other_games(member: Member, game: str, running: Iterable[Job]) -> bool:
     """Whether a member is rented and plays only other games, so that it would download nets for a single part."""
-    played = {job.game for job in running if job.kind == "selfplay"}
+    played = {job.game for job in running if job.kind in {"selfplay", "gauntlet"}}
     return bool(played) and game not in played and member.is_rented
 
 
@@ -117,11 +122,11 @@ def _cancel_orphaned_parts(state: ClusterState) -> Iterator[Cancel]:
 
 
 def _cancel_unneeded_parts(
-    job: Job, parts: tuple[Job, ...], ahead: tuple[PendingChunk, ...] | None
+    state: ClusterState, job: Job, parts: tuple[Job, ...], ahead: tuple[PendingChunk, ...] | None
 ) -> Iterator[Cancel]:
     """Cancel the parts that a gauntlet cannot use. `ahead` has its pending chunks, or is None before a report."""
     for part in parts:
-        if part.status in ASSIGNED and part.node == job.node:
+        if part.status in ASSIGNED and part.node == parent_gauntlet_node(part, state):
             yield Cancel(job=part.id, reason=f"{job.node} is running this gauntlet itself")
         elif part.status in {JobStatus.QUEUED, *ASSIGNED} and ahead is not None and part_chunk(part) not in ahead:
             yield Cancel(job=part.id, reason="this part is no longer needed by its gauntlet")

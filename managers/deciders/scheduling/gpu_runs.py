@@ -35,10 +35,10 @@ def nodes_without_gpu(job: Job, capacities: Mapping[str, FreeCapacity], now: flo
         return ()
     if job.task.sized_for is None:
         was_requeued = job.fence > 0
-        expects_gpu = any(capacity.member.gpus if was_requeued else capacity.slots for capacity in capacities.values())
+        expects_gpu = any(capacity.member.gpus if was_requeued else capacity.gpus for capacity in capacities.values())
         if not expects_gpu or now - job.queued_at >= GPU_WAIT_S:
             return ()
-    return tuple(node for node, capacity in capacities.items() if not capacity.uses_gpu_slots_well(job))
+    return tuple(node for node, capacity in capacities.items() if not capacity.gpus)
 
 
 def cancel_or_warn_gpuless_runs(state: ClusterState, settings: Settings, now: float) -> Decision:

@@ -1,15 +1,17 @@
 """Dispatcher: assigns queued jobs to nodes, and preempts selfplay jobs for others.
 
 Jobs are placed by priority, which rises while they wait. NodeSelector ranks the nodes, and a job goes to the best one
-that it fits. A job that uses a net goes to a free GPU slot first; selfplay by the heuristic leaves a core free for
-each free GPU slot while there are other cores. A job that ran out of memory on one node goes to another one that has
-enough, if there is one. An interrupted gauntlet or rating prefers the node that has its games.
+that it fits. A job that ran out of memory on one node goes to another one that has enough, if there is one. An
+interrupted gauntlet or rating prefers the node that has its games.
+
+A GPU has one job at a time: selfplay, a run, a helper or a trial. A run takes a GPU that is playing its game if it can,
+because the samples are there. Matches run on cores.
 
 Selfplay keeps a share of every node's cores, except against canaries, which are short, and against a training run while
-a gauntlet is running, since training starts only after new games. A job that finds no free core preempts the smallest
-selfplay job, or the newest if several are equal. That job is cancelled, not requeued: its games are on the disk and
-count, and which configuration plays next is decided again. A requeued job would start its time over with each
-interruption and never finish.
+a gauntlet is running, since training starts only after new games. A job that finds no free core preempts the newest
+selfplay job on a core. That job is cancelled, not requeued: its games are on the disk and count, and which
+configuration plays next is decided again. A requeued job would start its time over with each interruption and never
+finish.
 
 A job that a user has pinned to a node runs only there, and is cancelled if that node cannot take it.
 """
@@ -31,13 +33,11 @@ from managers.deciders.scheduling.free_capacity import (
     TOO_LITTLE_MEMORY,
     FreeCapacity,
     ReportedCapacity,
-    usable_gpus,
 )
 from managers.deciders.scheduling.gpu_runs import nodes_without_gpu
-from managers.deciders.scheduling.job_resources import gpu_slots, job_memory_bytes, process_memory_bytes, uses_gpu
+from managers.deciders.scheduling.job_resources import is_open_ended, job_memory_bytes
 from managers.deciders.scheduling.node_selector import NodeSelector, RankedNode
 from managers.deciders.scheduling.selfplay_scheduler import GameAssignment, SelfplayScheduler
-from managers.deciders.scheduling.teams import is_open_ended, process_count
 from managers.deciders.scheduling.training_limits import RUN_S, rank_helper_nodes
 from managers.deciders.scheduling.trial_scheduler import member_trial_slots
 from managers.runtime.condition import Condition
@@ -140,8 +140,7 @@ class Dispatcher:
     ) -> "JobPlacer":
         trust = TrustPolicy.from_settings(self._settings, self._quarantined())
         selector = NodeSelector(state, unfit, trust)
-        has_several_games = len(self._settings.active_games) > 1
-        assigned_games = self._scheduler.assign_games_to_rentals(state, now, unfit) if has_several_games else {}
+        assigned_games = self._scheduler.assign_games_to_rentals(state, now, unfit)
         return JobPlacer(
             state, selector, self._free_capacities(state, selector, machines), self._settings, assigned_games
         )
@@ -153,40 +152,34 @@ class Dispatcher:
         capacities = {}
         for node, member in state.members.items():
             if not selector.why_unfit(member):
-                machine = machines.get(node)
                 selfplay_cores = self._scheduler.reserved_cores(member)
-                slots = gpu_slots(member.cores, usable_gpus(member, machine), self._settings)
                 capacities[node] = FreeCapacity.from_member(
-                    member, running.get(node, ()), selfplay_cores, slots, machine
+                    member, running.get(node, ()), selfplay_cores, machines.get(node)
                 )
         return capacities
 
 
 @dataclass(slots=True)
 class SelfplayNodeFillOrder:
-    """The order in which selfplay jobs with equal needs fill the nodes.
+    """The order in which selfplay jobs with equal needs fill the nodes."""
 
-    Each node appears twice. In the first round it must *suit* the job (`FreeCapacity.uses_gpu_slots_well`). In the
-    second round any free capacity will do.
-    """
-
-    steps: deque[tuple[FreeCapacity, bool]]  # nodes, and whether they must suit the job
+    steps: deque[FreeCapacity]
     # Nodes that jobs had to avoid when all other nodes were full, so that the search is not repeated.
     full: set[str] = field(default_factory=set)
 
     def first_fit(self, job: Job, barred: str | None) -> FreeCapacity | None:
         """The first node that a job fits, except the `barred` one; full nodes are dropped permanently."""
-        while self.steps and not _can_accept(*self.steps[0], job):
+        while self.steps and not self.steps[0].can_fit(job):
             self.steps.popleft()
         if not self.steps:
             return None
-        first_capacity, _ = self.steps[0]
+        first_capacity = self.steps[0]
         if first_capacity.member.node != barred:
             return first_capacity
 
         if barred in self.full:
             return None
-        others = (free for free, suited in self.steps if free.member.node != barred and _can_accept(free, suited, job))
+        others = (free for free in self.steps if free.member.node != barred and free.can_fit(job))
         alternative = next(others, None)
         if alternative is None:
             self.full.add(barred)
@@ -216,9 +209,7 @@ class JobPlacer:
 
         # Caches that save a search for each of many similar jobs.
         self._unplaceable: set[tuple[str, int, int, tuple[str, ...]]] = set()  # kind, cores, bytes, barred nodes
-        # The node ranking for selfplay, by game, nets and whether the job is open-ended.
-        self._ranked: dict[tuple[str, tuple[str, ...], bool], list[FreeCapacity]] = {}
-        # Keyed like `_ranked`, plus the job's cores.
+        # The nodes for selfplay, by game, nets, whether the job is open-ended, and its GPUs.
         self._queues: dict[tuple[str, tuple[str, ...], bool, int], SelfplayNodeFillOrder] = {}
         # by game and kind: the first job that fit nowhere, and its unschedulable reasons
         self._waiting: dict[tuple[str, str], tuple[Job, Mapping[str, str]]] = {}
@@ -263,11 +254,11 @@ class JobPlacer:
         return member is not None and member.node not in self._free and now - member.joined_at < RETURN_WAIT_S
 
     def _reserve_nodes(self, job: Job, now: float) -> None:
-        """Keep later jobs off the nodes that could run this one, so that it does not starve."""
-        refused = set(self._selector.refusals(job))
-        refused.update(node for node in self._gpuless_nodes(job, now) if not self._free[node].slots)
+        """Keep later jobs off the cores that could run this one, so that it does not starve."""
+        refused = {*self._selector.refusals(job), *self._gpuless_nodes(job, now)}
         for node, capacity in self._free.items():
-            if node not in refused and capacity.memory_max_bytes >= capacity.job_memory_needed(job):
+            has_memory = capacity.memory_max_bytes >= capacity.job_memory_needed(job)
+            if node not in refused and has_memory and not capacity.gets_gpu(job):
                 capacity.reserved = True
 
     def wait_conditions(self) -> Iterator[Condition]:
@@ -280,7 +271,7 @@ class JobPlacer:
             # Someone has to act if no node has enough memory, or if cores are idle for lack of it.
             largest_bytes, node = self._largest[-1] if self._largest else (math.inf, "")
             needed_bytes = self._free[node].job_memory_needed(job) if node else 0
-            with_cores = (free for free in self._free.values() if self._has_idle_cores(free, job))
+            with_cores = (free for free in self._free.values() if free.free_cores > 0)
             short_of_memory = (free for free in with_cores if free.unschedulable_reason(job) is TOO_LITTLE_MEMORY)
             if largest_bytes < needed_bytes:
                 reason = (
@@ -297,12 +288,6 @@ class JobPlacer:
                 continue
             reason = f"{job.id} needs {needed_bytes / GB:.2f} GB of memory; {reason}"
             yield wait_condition(game, kind, reason, is_stuck=True, lacks_memory=True)
-
-    def _has_idle_cores(self, capacity: FreeCapacity, job: Job) -> bool:
-        """Whether a node has cores that a job would put to use. Selfplay that fills a GPU has them already."""
-        adds_standby = is_open_ended(job) and uses_gpu(job.task) and self._settings.jobs.gpu_slots_per_device == "auto"
-        playing_count = sum(process_count(other) for other in capacity.on_gpu.values() if other.kind == "selfplay")
-        return capacity.free_cores > 0 and not (adds_standby and 0 < capacity.member.gpus <= playing_count)
 
     def unschedulable_reasons(self, job: Job, now: float) -> dict[str, str]:
         """Map each node to the reason why it does not take a job, or to "" if the job fits."""
@@ -384,7 +369,7 @@ class JobPlacer:
             node_memory_sizes = [
                 (capacity.memory_max_bytes, name) for name, capacity in self._free.items() if name not in excluded
             ]
-        has_alternative = any(name != node and size >= job_memory_bytes(job) for size, name in node_memory_sizes)
+        has_alternative = any(name != node and size >= job_memory_bytes(job.task) for size, name in node_memory_sizes)
         return node if has_alternative else None
 
     def _choose_node(self, job: Job, oom_node: str | None, now: float) -> FreeCapacity | None:
@@ -398,12 +383,12 @@ class JobPlacer:
         # Each gauntlet excludes a different node: the trainer of its candidate.
         task = job.task.of if isinstance(job.task, GauntletPartTask) else job.task
         candidate = task.candidate if isinstance(task, GauntletTask) else ""
-        needs = (f"{job.kind} {candidate}", job.cores, process_memory_bytes(job.task), barred_nodes)
+        needs = (f"{job.kind} {candidate}", job.cores, job_memory_bytes(job.task), barred_nodes)
         if needs in self._unplaceable:
             return None
 
         assigned_cores = {node: capacity.assigned_cores for node, capacity in self._free.items()}
-        with_gpu = {node for node, capacity in self._free.items() if capacity.uses_gpu_slots_well(job)}
+        with_gpu = {node for node, capacity in self._free.items() if capacity.available_gpus(job) > 0}
         for choice in self._rerank_nodes(job, self._selector.rank_nodes(job, assigned_cores, with_gpu), with_gpu):
             if not choice.unfit and choice.node not in barred_nodes and self._free[choice.node].can_fit(job):
                 return self._free[choice.node]
@@ -417,15 +402,15 @@ class JobPlacer:
         """
         other_game_rentals = self._rentals_on_other_games(job)
         rank_counts = self._ddp_rank_counts(job)
-        busy_gpu_nodes = set[str]()
-        if job.kind == "training":
-            busy_gpu_nodes = {node for node in with_gpu if not self._free[node].has_gpu_without_training}
-        busy_gpu_nodes |= {node for node in with_gpu if 0 < self._free[node].member.gpus <= self._free[node].trials}
+        playing = {node for node in with_gpu if self._free[node].is_playing_on_gpu(job.game)}
+        undisturbed = playing | {node for node in with_gpu if self._free[node].free_gpus > 0}
+        last_run = next(self._state.jobs.finished_for_game(job.game, job.kind), None) if with_gpu else None
+        window_node = None if last_run is None else last_run.node  # it has most of the replay window
         unproven = self._unproven_rentals(job)
         trainers = find_dedicated_trainers(self._state, self._settings)
         too_small = {node for node, free in self._free.items() if free.member.cores < job.cores}
         journal_node = _preferred_journal_node(job)
-        is_demoting = other_game_rentals or busy_gpu_nodes or unproven or trainers or too_small or journal_node
+        is_demoting = other_game_rentals or with_gpu or unproven or trainers or too_small or journal_node
         if not is_demoting and len(set(rank_counts.values())) <= 1:
             return ranked
 
@@ -436,12 +421,14 @@ class JobPlacer:
             suits_role = (node in trainers) == (job.kind == "training")  # runs prefer trainers; other jobs avoid them
             return (
                 node not in with_gpu,
-                node in busy_gpu_nodes,
                 node not in unproven,
                 node != journal_node,
                 node in other_game_rentals,
                 -ranks,
                 -local_ranks,
+                node not in undisturbed,
+                node != window_node,
+                node not in playing,
                 node in too_small,
                 not suits_role,
             )
@@ -471,7 +458,7 @@ class JobPlacer:
         return {
             node: (
                 ddp.usable_rank_count(free.member, batch, job.cores),
-                max(1, gpus_used_for_batch(free.member, batch)),
+                max(1, gpus_used_for_batch(free.gpus, batch)),
             )
             for node, free in self._free.items()
         }
@@ -481,32 +468,22 @@ class JobPlacer:
 
     def _selfplay_node_order(self, job: Job) -> SelfplayNodeFillOrder:
         """The nodes for selfplay jobs like this one, ranked once at the start of the decision."""
-        ranking_key = (job.game, required_nets(job.task), is_open_ended(job))
-        queue_key = (*ranking_key, job.cores)
-        if ranking_key not in self._ranked:
+        key = (job.game, required_nets(job.task), is_open_ended(job), job.gpus)
+        if key not in self._queues:
             other_game_rentals = self._rentals_on_other_games(job) if is_open_ended(job) else ()
             free_nodes = [
-                node
-                for node, capacity in self._free.items()
-                if capacity.free_cores > 0 and node not in other_game_rentals
+                node for node, free in self._free.items() if node not in other_game_rentals and free.can_fit(job)
             ]
             # Rented machines come first, because they can play only the games that are assigned to them.
             ranked = sorted(
                 self._selector.rank_nodes(job, among=free_nodes), key=lambda choice: choice.node not in self._assigned
             )
-            self._ranked[ranking_key] = [self._free[choice.node] for choice in ranked]
-        if queue_key not in self._queues:
-            steps = deque((capacity, suited) for suited in (True, False) for capacity in self._ranked[ranking_key])
-            self._queues[queue_key] = SelfplayNodeFillOrder(steps)
-        return self._queues[queue_key]
+            self._queues[key] = SelfplayNodeFillOrder(deque(self._free[choice.node] for choice in ranked))
+        return self._queues[key]
 
 
 def _preferred_journal_node(job: Job) -> str | None:
     return job.journal_node if not job.attempts and job.losses <= RETURNS_MAX else None
-
-
-def _can_accept(capacity: FreeCapacity, suited: bool, job: Job) -> bool:  # noqa: FBT001 - a queue's item
-    return capacity.can_fit(job) and (not suited or capacity.uses_gpu_slots_well(job))
 
 
 def describe_unschedulable_job(by_node: Mapping[str, str]) -> str:
@@ -516,9 +493,9 @@ def describe_unschedulable_job(by_node: Mapping[str, str]) -> str:
 
 
 def _ready_jobs(state: ClusterState, now: float) -> list[Job]:
-    """The queued jobs that may begin, the next one first; large teams go before small ones, which fit anywhere."""
+    """The queued jobs that may begin, the next one first."""
     queued = [job for job in state.jobs.active.values() if job.status is JobStatus.QUEUED and job.not_before <= now]
-    return sorted(queued, key=lambda job: (-aged_priority(job, now), -process_count(job), job.queued_at))
+    return sorted(queued, key=lambda job: (-aged_priority(job, now), job.queued_at))
 
 
 def _retry_wait_conditions(state: ClusterState, now: float) -> Iterator[Condition]:
@@ -528,11 +505,10 @@ def _retry_wait_conditions(state: ClusterState, now: float) -> Iterator[Conditio
 
 
 def parent_gauntlet_node(job: Job, state: ClusterState) -> str | None:
-    """The node that runs the gauntlet of a part; it gets no part of it, because it plays missing chunks itself."""
-    if not isinstance(job.task, GauntletPartTask):
-        return None
-    gauntlet = state.jobs.active.get(job.task.gauntlet)
-    return None if gauntlet is None else gauntlet.node
+    """The node that runs the gauntlet of a part, unless it may have parts too (gauntlet_splitter.py)."""
+    gauntlet = state.jobs.active.get(job.task.gauntlet) if isinstance(job.task, GauntletPartTask) else None
+    member = None if gauntlet is None else state.members.get(gauntlet.node or "")
+    return None if member is None or member.gpus else member.node
 
 
 def _evict_draining(state: ClusterState) -> Iterator[Cancel | RequeueJob]:

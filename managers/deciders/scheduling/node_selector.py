@@ -13,7 +13,7 @@ from statistics import median
 from types import MappingProxyType
 
 from managers.audit.trust import TRUST_SETTINGS, TrustPolicy, node_that_trained_net
-from managers.deciders.scheduling.job_resources import uses_gpu
+from managers.deciders.scheduling.job_resources import MATCH_KINDS, uses_gpu
 from managers.state.cluster_state import ClusterState
 from managers.state.field_bounds import sum_plausible_counts
 from managers.state.records import tasks
@@ -27,7 +27,6 @@ LATEST_JOBS = 1000  # ended jobs that the scores are computed from
 MEASURED_JOBS = 5  # a node's speed is the median over this many of its latest jobs of a kind
 PRIOR_JOBS = 4  # successes that every node is credited with, so that a single failure weighs little
 MEASURED_MIN_S = 1.0  # a shorter job says nothing about speed
-MATCHES = frozenset({"gauntlet", "part", "canary", "rating"})
 BLAMED = frozenset({JobStatus.FAILED, JobStatus.LOST})  # endings that lower a node's reliability
 OTHER_NODE_WAIT_S = 600.0  # a job waits this long for a node without a conflict of interest
 NO_UNFIT: Mapping[str, str] = MappingProxyType({})
@@ -72,7 +71,7 @@ class NodeSelector:
         self._games: dict[str, int] = {}  # by configuration: the games of all nodes
         self._busy: dict[str, int] = {}  # by node: cores of jobs other than selfplay
         for job in state.jobs.active.values():
-            if job.node is not None and job.kind != "selfplay":
+            if job.node is not None and job.kind != "selfplay" and not job.gpus:
                 self._busy[job.node] = self._busy.get(job.node, 0) + job.cores
 
         # Count the games of parts first, because they must not add to the speed of their gauntlet's node.
@@ -123,13 +122,13 @@ class NodeSelector:
 
         # A quarantined guest is always refused, but an own node only if another one can do the job.
         for node, reason in self._trust.doubted.items():
-            if self._state.is_guest(node) or self._has_alternative(node, reasons):
+            if self._state.is_guest(node) or self._has_alternative(job, node, reasons):
                 reasons.setdefault(node, reason)
 
         # For a limited time, keep a node from testing its own work, provided that another node can do it.
         if self._state.now - job.queued_at < OTHER_NODE_WAIT_S:
             for interested_node, reason in self._list_conflicts_of_interest(job):
-                if interested_node is not None and self._has_alternative(interested_node, reasons):
+                if interested_node is not None and self._has_alternative(job, interested_node, reasons):
                     reasons.setdefault(interested_node, reason)
         return reasons
 
@@ -152,16 +151,18 @@ class NodeSelector:
             if last_node is not None and state.is_guest(last_node):
                 yield last_node, "it played the champion's last test games, so another machine will play the next ones"
 
-    def _has_alternative(self, node: str, refused: Collection[str]) -> bool:
+    def _has_alternative(self, job: Job, node: str, refused: Collection[str]) -> bool:
         """Whether another machine can do a job in place of `node`.
 
-        An own node with a GPU gives way only to another node with a GPU, or the job would take ten times as long.
+        An own node with a GPU gives a run away only to another node with a GPU, or it would take ten times as long.
         """
         members = self._state.members
         others = [
             member for member in members.values() if member.node not in {node, *refused} and not self.why_unfit(member)
         ]
-        needs_gpu = node in members and bool(members[node].gpus) and not self._state.is_guest(node)
+        needs_gpu = (
+            uses_gpu(job.task) and node in members and bool(members[node].gpus) and not self._state.is_guest(node)
+        )
         return any(member.gpus or not needs_gpu for member in others)
 
     def _score_node(self, member: Member, job: Job, taken: int, slow: Collection[str], refusal: str) -> RankedNode:
@@ -251,7 +252,7 @@ def relative_node_speeds(rates: Mapping[str, list[float]]) -> Mapping[str, float
 
 def speed_category(kind: str) -> str:
     """The group of kinds whose speeds are comparable: gauntlets, parts, canaries and ratings all play matches."""
-    return "match" if kind in MATCHES else kind
+    return "match" if kind in MATCH_KINDS else kind
 
 
 def job_throughput(job: Job, helped: int = 0) -> float | None:

@@ -1,40 +1,31 @@
-"""QueuePopulator: keeps every free core busy with selfplay, each job with the net that should play now.
+"""QueuePopulator: keeps every free GPU or core busy with selfplay, each job with the net that should play now.
+
+A machine with GPUs plays one job on each, and leaves its cores to matches and to games without a net. Any other machine
+plays one job on each core. Rented machines play only the configurations assigned to them (selfplay_scheduler.py).
 
 Selfplay jobs run until they are cancelled: when their time is up and another configuration is behind its share, when
-the first net is ready, when their settings change, or when another job needs the core. Their node gives them each new
-net while they run. A job also ends when its first net has long been outdated.
-
-In a large cluster a job has many cores (teams.py). Such a team is sized for a machine's free capacity,
-and is cancelled if that is gone before it starts. Rented machines have teams too, and play only the
-configurations that are assigned to them (selfplay_scheduler.py).
+the first net is ready, when their settings change, or when another job needs the core or GPU. Their node gives them
+each new net while they run. A job also ends when its first net has long been outdated.
 """
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from math import ceil
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 
 from managers.deciders.decision import Decision, wait_condition
-from managers.deciders.scheduling.free_capacity import ReportedCapacity, free_memory_bytes, usable_gpus
+from managers.deciders.scheduling.free_capacity import ReportedCapacity, usable_gpus
 from managers.deciders.scheduling.job_dispatcher import NO_HEARTBEATS, NO_UNFIT
-from managers.deciders.scheduling.job_resources import process_memory_bytes
+from managers.deciders.scheduling.job_resources import is_open_ended, is_preemptible, uses_net
 from managers.deciders.scheduling.selfplay_scheduler import (
     BOOTSTRAPPED,
     OUTDATED_JOBS,
-    GameAssignment,
     SelfplayScheduler,
     SelfplayShareBalance,
-)
-from managers.deciders.scheduling.teams import (
-    TEAM_MAX,
-    cores_per_job_max,
-    is_open_ended,
-    is_preemptible,
-    process_count,
-    split_cores,
 )
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue
 from managers.state.records.jobs import QUEUED_MAX, Job, JobStatus
+from managers.state.records.members import Member
 from managers.state.records.tasks import NET_FREE_EVALUATORS, SelfplayTask
 from ringrift_core.config.schema import Settings
 
@@ -42,11 +33,16 @@ SELFPLAY_PRIORITY = 50
 SURPLUS_MAX = 64  # this many jobs may stay queued without a free core, since absent nodes often come back
 PASS_MAX = 1000  # most jobs that one pass queues, or cancels as surplus; the next pass follows at once
 ACTIVE_MAX = QUEUED_MAX - 1000  # the rest of the queue is kept for training runs, gauntlets and canaries
-TEAM_WAIT_S = 30.0  # a queued team is cancelled if it finds no capacity within this time
 # A job ends early if new jobs use this many times its simulations, because most of its games would go unused.
 SHALLOW = 4
 
-Team = tuple[int, str]  # cores and configuration; "" stands for the configuration that is furthest behind
+
+@dataclass(frozen=True, slots=True)
+class NodeSlots:
+    """The GPUs or the cores that a node has for selfplay, and the configurations that they may play."""
+
+    count: int
+    games: frozenset[str]
 
 
 class QueuePopulator:
@@ -63,9 +59,9 @@ class QueuePopulator:
         unfit: Mapping[str, str] = NO_UNFIT,
         machines: Mapping[str, ReportedCapacity] = NO_HEARTBEATS,
     ) -> Decision:
-        """Cancel obsolete selfplay jobs, queue new ones for the free cores, and report the paused configurations.
+        """Cancel obsolete selfplay jobs, queue new ones for free GPUs and cores, and report paused configurations.
 
-        `unfit` and `machines` are as for the Dispatcher; teams are made to fit them.
+        `unfit` and `machines` are as for the Dispatcher.
         """
         if state.halt is not None:
             return Decision()
@@ -75,99 +71,97 @@ class QueuePopulator:
             )
             return Decision(tuple(map(self._cancel_for_inactive_game, _preemptible_jobs(state))), paused)
 
-        # Cancel the jobs whose net, settings or configuration are out of date.
         waits = tuple(self._scheduler.pause_conditions(state, now))
-        resting_games = {wait.game for wait in waits}
-        balance = self._scheduler.share_balance(state, now)
-        assigned_games = self._scheduler.assign_games_to_rentals(state, now, unfit)
         tasks = {game: self._scheduler.build_task(state, game) for game in self._settings.active_games}
-        cancellations = tuple(self._cancel_obsolete(state, tasks, balance, resting_games, assigned_games, now))
-        cancelled_ids = {payload.job for payload in cancellations}
-        draining = {member.node for member in state.members.values() if member.draining}
-        remaining_jobs = [
-            job for job in _preemptible_jobs(state) if job.id not in cancelled_ids and job.node not in draining
-        ]
+        playable_games = frozenset(tasks) - {wait.game for wait in waits}
+        net_games = frozenset(game for game, task in tasks.items() if uses_net(task))
+        assigned_games = self._scheduler.assign_games_to_rentals(state, now, unfit)
 
-        # Work out which jobs are missing: single cores in a small cluster, otherwise teams that fit each machine.
-        team_size = cores_per_job_max(state)
-        if team_size == 1 and not assigned_games:
-            missing_cores = self.target_selfplay_cores(state) - sum(job.cores for job in remaining_jobs)
-            wanted_teams = [(1, "")] * min(missing_cores, PASS_MAX)
-            surplus = _cancel_surplus(remaining_jobs, -missing_cores)
-        else:
-            teams = Counter(self._plan_multicore_jobs(state, tasks, team_size, unfit, machines, assigned_games))
-            for job in remaining_jobs:
-                if job.status is JobStatus.QUEUED:
-                    # A queued job stands for a planned team of its own game, or else for one of any game.
-                    planned_game = job.game if teams[job.cores, job.game] > 0 else ""
-                    teams[job.cores, planned_game] -= 1
-            wanted_teams = sorted(teams.elements(), reverse=True)
-            surplus = _cancel_surplus(remaining_jobs, -teams.total())
-
-        # Queue the missing jobs. They take over the time slices of the cancelled ones.
-        for name in cancelled_ids:
-            balance = self._balance_without_slice(balance, state.jobs.active[name])
-        new_jobs_max = max(0, min(PASS_MAX, ACTIVE_MAX - len(state.jobs.active)))
-        enqueues = self._enqueue_selfplay(tasks, balance, resting_games, wanted_teams[:new_jobs_max])
-        return Decision((*cancellations, *surplus, *enqueues), waits)
-
-    def target_selfplay_cores(self, state: ClusterState) -> int:
-        """Count the cores that should play selfplay: all that no other job has, and at least the reserved ones."""
-        target_cores = 0
+        # Find out what each node can play on its GPUs and on its cores.
+        gpu_slots: dict[str, NodeSlots] = {}
+        core_slots: dict[str, NodeSlots] = {}
         running = state.jobs.assigned_by_node()
-        for member in state.members.values():
-            if member.draining or not member.is_real:
+        for node, member in state.members.items():
+            if member.draining or not member.is_real or not member.cores:
                 continue
-            busy_cores = sum(job.cores for job in running.get(member.node, ()) if not is_preemptible(job))
-            targets = self._scheduler.get_hybrid_job_targets(member)
-            target_cores += max(targets.gpu + targets.cpu - busy_cores, self._scheduler.reserved_cores(member))
-        return target_cores
+            games = frozenset(assigned_games.get(node, tasks))
+            other_jobs = [job for job in running.get(node, ()) if not is_preemptible(job)]
+            gpus = usable_gpus(member, machines.get(node))
+            free_gpus = 0 if node in unfit else gpus - sum(job.gpus for job in other_jobs)
+            gpu_slots[node] = NodeSlots(free_gpus, games & net_games)
+            cores = self._count_selfplay_cores(member, other_jobs)
+            core_slots[node] = NodeSlots(cores, games - net_games if gpus else games)
 
-    def _plan_multicore_jobs(
+        commands = [
+            *self._fill_slots(state, tasks, playable_games, gpu_slots, now, on_gpu=True),
+            *self._fill_slots(state, tasks, playable_games, core_slots, now, on_gpu=False),
+        ]
+        cancellations = [command for command in commands if isinstance(command, Cancel)]
+        enqueues = [command for command in commands if isinstance(command, Enqueue)]
+        new_jobs_max = max(0, min(PASS_MAX, ACTIVE_MAX - len(state.jobs.active)))
+        return Decision((*cancellations, *enqueues[:new_jobs_max]), waits)
+
+    def _count_selfplay_cores(self, member: Member, other_jobs: Sequence[Job]) -> int:
+        """Count the cores that no other job has, but at least those reserved for selfplay."""
+        busy_cores = sum(job.cores for job in other_jobs if not job.gpus)
+        return max(member.cores - busy_cores, self._scheduler.reserved_cores(member))
+
+    def _fill_slots(
         self,
         state: ClusterState,
         tasks: Mapping[str, SelfplayTask],
-        size: int,
-        unfit: Mapping[str, str],
-        machines: Mapping[str, ReportedCapacity],
-        assigned: GameAssignment,
-    ) -> Iterator[Team]:
-        """Yield the teams that the free cores and memory of each machine can hold."""
-        running = state.jobs.assigned_by_node()
-        for node, member in state.members.items():
-            jobs = running.get(node, ())
-            machine = machines.get(node)
-            free_cores = member.cores - sum(job.cores for job in jobs)
-            if free_cores <= 0 or node in unfit or not member.is_real or member.draining:
-                continue
+        playable: frozenset[str],
+        slots: Mapping[str, NodeSlots],
+        now: float,
+        *,
+        on_gpu: bool,
+    ) -> Iterator[Cancel | Enqueue]:
+        """Give each of the cluster's GPUs, or each of its cores, a job that is up to date."""
+        jobs = [job for job in _preemptible_jobs(state) if (job.gpus > 0) == on_gpu]
+        if not jobs and not any(node_slots.count for node_slots in slots.values()):
+            return
+        balance = self._scheduler.share_balance(state, now, on_gpu=on_gpu)
+        cancellations = tuple(self._cancel_obsolete(state, jobs, tasks, playable, slots, balance, now))
+        yield from cancellations
 
-            # The game may be chosen later, so allow for the one that needs the most memory.
-            has_gpu = usable_gpus(member, machine) > 0
-            process_bytes = max(process_memory_bytes(task, gpus=has_gpu) for task in tasks.values())
-            free_cores = int(min(free_cores, free_memory_bytes(member, jobs, machine, gpus=has_gpu) / process_bytes))
-            if node in assigned:
-                yield from _divide_cores_among_games(free_cores, assigned[node], jobs)
-            else:
-                yield from ((cores, "") for cores in split_cores(free_cores, size))
+        # New jobs take over the time slices of the cancelled ones.
+        cancelled_ids = {cancellation.job for cancellation in cancellations}
+        for name in cancelled_ids:
+            balance = self._balance_without_slice(balance, state.jobs.active[name])
+        remaining_jobs = [job for job in jobs if job.id not in cancelled_ids]
+        vacancies, surplus = _count_vacancies(slots, remaining_jobs)
+
+        # Queued jobs may wait for the cores of an absent node. Those for a GPU would soon be of the wrong game.
+        if on_gpu or (2 * len(surplus) > len(remaining_jobs) and len(surplus) > SURPLUS_MAX):
+            reason = f"there are not enough {'GPUs' if on_gpu else 'cores'} for all jobs"
+            yield from (Cancel(job=job.id, reason=reason) for job in surplus[:PASS_MAX])
+
+        attempts_max = self._settings.jobs.attempts_max
+        for games in sorted(vacancies, key=len):
+            for _ in range(min(PASS_MAX, vacancies[games])):
+                game = balance.most_underserved(tasks.keys() - (games & playable))
+                if game is None:
+                    break
+                yield Enqueue(task=tasks[game], priority=SELFPLAY_PRIORITY, attempts_max=attempts_max, gpus=int(on_gpu))
+                balance = balance.with_core_seconds(game, self._time_slice_s)
 
     def _cancel_obsolete(
         self,
         state: ClusterState,
+        jobs: Sequence[Job],
         tasks: Mapping[str, SelfplayTask],
+        playable: frozenset[str],
+        slots: Mapping[str, NodeSlots],
         balance: SelfplayShareBalance,
-        resting: Collection[str],
-        assigned: GameAssignment,
         now: float,
     ) -> Iterator[Cancel]:
-        games = self._settings.active_games
-        scheduler = self._scheduler
         fields = self._configured_fields
-        bootstrapped = {game for game in games if scheduler.has_enough_bootstrap_games(state, game, now)}
-        reassigned = _find_misassigned_selfplay(state, assigned, resting) if len(games) > 1 else ()
+        bootstrapped = {game for game in tasks if self._scheduler.has_enough_bootstrap_games(state, game, now)}
 
-        for job in _preemptible_jobs(state):
+        for job in jobs:
             assert isinstance(job.task, SelfplayTask)
-            if job.game not in games:
+            node_games = slots[job.node].games if job.node and job.node in slots else frozenset(tasks)
+            if job.game not in tasks:
                 yield self._cancel_for_inactive_game(job)
             elif job.task.model != tasks[job.game].model and self._has_outdated_net(job, job.task.model, now):
                 yield Cancel(job=job.id, reason="selfplay has switched to another net")
@@ -177,13 +171,11 @@ class QueuePopulator:
                 yield Cancel(job=job.id, reason="the selfplay settings have changed")
             elif job.game in bootstrapped:
                 yield Cancel(job=job.id, reason=BOOTSTRAPPED)
-            elif job.id in reassigned:
-                yield Cancel(job=job.id, reason=f"{job.node} has been assigned other configurations")
-            elif job.node not in assigned and self._should_yield_to_other_game(job, balance, resting, now):
+            elif is_open_ended(job) and job.game in playable - node_games:
+                yield Cancel(job=job.id, reason=f"{job.node} has other configurations to play, or a GPU for this one")
+            elif self._should_yield_to_other_game(job, balance, tasks.keys() - (node_games & playable), now):
                 reason = "stopped at the end of its time slice, to give another configuration a turn"
                 yield Cancel(job=job.id, reason=reason)
-            elif _is_stuck_multicore_job(job, now):
-                yield Cancel(job=job.id, reason=f"no node has room for {job.cores} selfplay processes")
 
     def _cancel_for_inactive_game(self, job: Job) -> Cancel:
         status = "paused" if job.game in self._settings.games else "no longer trained"
@@ -239,59 +231,25 @@ class QueuePopulator:
             return balance
         return balance.with_core_seconds(job.game, -job.cores * self._time_slice_s)
 
-    def _enqueue_selfplay(
-        self,
-        tasks: Mapping[str, SelfplayTask],
-        balance: SelfplayShareBalance,
-        resting: Collection[str],
-        wanted: Iterable[Team],
-    ) -> Iterator[Enqueue]:
-        """Queue the wanted teams. Each one changes the balance from which the next one's game is chosen."""
-        for cores, assigned_game in wanted:
-            game = assigned_game or balance.most_underserved(resting)
-            if game is None:
-                break
-            attempts_max = self._settings.jobs.attempts_max
-            yield Enqueue(task=tasks[game], priority=SELFPLAY_PRIORITY, cores=cores, attempts_max=attempts_max)
-            balance = balance.with_core_seconds(game, cores * self._time_slice_s)
 
+def _count_vacancies(slots: Mapping[str, NodeSlots], jobs: Sequence[Job]) -> tuple[Counter[frozenset[str]], list[Job]]:
+    """Count the slots that no job will fill, by the games that they may play. Also list queued jobs without a slot."""
+    job_counts = Counter(job.node for job in jobs)
+    vacancies = Counter[frozenset[str]]()
+    for node, node_slots in slots.items():
+        vacancies[node_slots.games] += max(0, node_slots.count - job_counts[node])
 
-def _divide_cores_among_games(free: int, games: Sequence[str], running: Sequence[Job]) -> Iterator[Team]:
-    """Teams for the free cores of a machine, so that its configurations have about equally many."""
-    busy_cores = {
-        game: sum(job.cores for job in running if (job.kind, job.game) == ("selfplay", game)) for game in games
-    }
-    added_cores = Counter[str]()
-    for _ in range(free):
-        added_cores[min(games, key=lambda game: busy_cores[game] + added_cores[game])] += 1
-    return ((cores, game) for game, count in added_cores.items() for cores in split_cores(count, TEAM_MAX))
-
-
-def _find_misassigned_selfplay(state: ClusterState, assigned: GameAssignment, resting: Collection[str]) -> set[str]:
-    """Find the selfplay jobs whose game is not assigned to their machine, or exceeds its share of the cores."""
-    job_ids = set[str]()
-    cores = Counter[tuple[str, str]]()
-    for job in filter(is_open_ended, _preemptible_jobs(state)):
-        if job.node is None or not assigned.get(job.node) or job.game in resting:
-            continue
-        games = assigned[job.node]
-        cores[job.node, job.game] += job.cores
-        if job.game not in games or cores[job.node, job.game] > ceil(state.members[job.node].cores / len(games)):
-            job_ids.add(job.id)
-    return job_ids
-
-
-def _cancel_surplus(jobs: Sequence[Job], surplus: int) -> Iterator[Cancel]:
-    """Cancel queued jobs if most of `jobs` were meant for cores that the cluster no longer has."""
-    if 2 * surplus > len(jobs) and surplus > SURPLUS_MAX:
-        waiting = [job for job in jobs if job.status is JobStatus.QUEUED]
-        for job in waiting[-surplus:][:PASS_MAX]:
-            yield Cancel(job=job.id, reason="there are not enough cores for all jobs")
-
-
-def _is_stuck_multicore_job(job: Job, now: float) -> bool:
-    is_waiting_team = job.status is JobStatus.QUEUED and process_count(job) > 1
-    return is_waiting_team and now - max(job.queued_at, job.not_before) > TEAM_WAIT_S
+    # As in the Dispatcher, a queued job goes to a machine with few configurations if it can.
+    choices = sorted(vacancies, key=len)
+    surplus = []
+    for job in jobs:
+        if job.status is JobStatus.QUEUED:
+            games = next((games for games in choices if vacancies[games] and job.game in games), None)
+            if games is None:
+                surplus.append(job)
+            else:
+                vacancies[games] -= 1
+    return vacancies, surplus
 
 
 def _preemptible_jobs(state: ClusterState) -> list[Job]:

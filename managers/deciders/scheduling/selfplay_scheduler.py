@@ -3,13 +3,14 @@
 A configuration's score is a weighted sum of five parts in [0, 1]: how stale its games are, how fast its Elo grows, its
 curriculum weight, how few of its champion's games failed, and how many games the next training lacks. Scores become
 shares with a floor each, and the next job goes to the configuration that is furthest behind its share. Nothing is
-random, so the same state gives the same choice and no configuration starves.
+random, so the same state gives the same choice and no configuration starves. GPUs and cores are divided separately,
+because a GPU plays a hundred times as fast.
 
 Curriculum weights are computed from the state on each call and never stored. Through an exponential moving average,
 each net moves the weight towards its maximum (promoted, passed) or its minimum (not passed, rolled back).
 
-A machine downloads every new net of each configuration that it plays, and loses its unfinished games when it changes to
-another. A rented one pays for both, so it plays as few configurations as possible and stays with them.
+A machine downloads every new net of each configuration that it plays, and keeps its unfinished games for the next
+turn. A rented one pays for both, so it plays as few configurations as possible and stays with them.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -21,7 +22,6 @@ from managers.deciders.decision import backoff_condition, wait_condition
 from managers.deciders.learning.measured_gains import elo_gain_per_hour
 from managers.deciders.learning.recipe import current_plan
 from managers.deciders.learning.starting_net import bundled_net_wait
-from managers.deciders.scheduling.job_resources import gpu_slots
 from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.training_limits import GPUS_PER_TRAINER
 from managers.runtime.condition import Condition
@@ -44,9 +44,7 @@ OUTDATED_JOBS = 4  # a job that was queued with an earlier net ends after this m
 USAGE_WINDOW_S = 3600.0  # the shortest time for which past selfplay counts as received
 # The window is also long enough for this many time slices of a configuration that gets the minimum share of one core.
 USAGE_WINDOW_ROUNDS = 2.0
-# From this many rented machines on, even a cluster's only configuration is assigned to them, so that each runs a team
-# instead of one job per core.
-ASSIGNED_MIN = 8
+CORES_PER_GPU = 2  # the most that selfplay keeps for a GPU: one queues its work, and one writes its games
 BOOTSTRAPPED = "enough games have been played for the first training run"
 
 GameAssignment = Mapping[str, tuple[str, ...]]  # configurations by machine
@@ -86,15 +84,17 @@ class SelfplayScheduler:
         self._training = TrainingCoordinator(settings)
 
     def get_hybrid_job_targets(self, member: Member) -> SelfplayJobTargets:
-        """Plan one job per GPU slot and one per remaining core. Every GPU job also keeps a core busy."""
-        gpu = min(member.cores, gpu_slots(member.cores, member.gpus, self._settings))
-        return SelfplayJobTargets(gpu=gpu, cpu=member.cores - gpu)
+        """Plan one job with a net for each GPU, or for each core of a machine without GPUs."""
+        if member.gpus and member.cores:
+            return SelfplayJobTargets(gpu=member.gpus, cpu=0)
+        return SelfplayJobTargets(gpu=0, cpu=member.cores)
 
     def reserved_cores(self, member: Member) -> int:
         """Cores that selfplay keeps on a node while other jobs wait; none on a node with a single core."""
         if member.cores < 2:
             return 0
-        return min(member.cores - 1, ceil(self._settings.selfplay.minimum_share_of_cores * member.cores))
+        cores = min(member.cores - 1, ceil(self._settings.selfplay.minimum_share_of_cores * member.cores))
+        return min(cores, CORES_PER_GPU * member.gpus) if member.gpus else cores
 
     def pick_weighted_config(self, state: ClusterState, now: float, resting: Collection[str] = ()) -> str | None:
         """The configuration that the next selfplay job plays; None when all of them are `resting`."""
@@ -102,30 +102,36 @@ class SelfplayScheduler:
 
     def pick_config_per_node(self, state: ClusterState, now: float, unfit: Collection[str]) -> Mapping[str, str | None]:
         """The configuration that each member plays next; a rented machine plays one that is assigned to it."""
-        balance = self.share_balance(state, now)
         assigned = self.assign_games_to_rentals(state, now, unfit)
         resting_games = {pause.game for pause in self.pause_conditions(state, now)}
-        default = balance.most_underserved(resting_games) or balance.most_underserved()
-        return {
-            node: balance.most_underserved(balance.shares.keys() - set(assigned.get(node, ()))) or default
-            for node in state.members
-        }
+        balances = {on_gpu: self.share_balance(state, now, on_gpu=on_gpu) for on_gpu in (False, True)}
 
-    def share_balance(self, state: ClusterState, now: float) -> SelfplayShareBalance:
-        """Compute each configuration's target share, and the selfplay that it has recently received.
+        def pick(member: Member) -> str | None:
+            balance = balances[member.gpus > 0]
+            other_games = balance.shares.keys() - set(assigned.get(member.node, ()))
+            return (
+                balance.most_underserved(other_games)
+                or balance.most_underserved(resting_games)
+                or balance.most_underserved()
+            )
+
+        return {node: pick(member) for node, member in state.members.items()}
+
+    def share_balance(self, state: ClusterState, now: float, *, on_gpu: bool = False) -> SelfplayShareBalance:
+        """Compute each configuration's target share, and the selfplay that it has recently had on GPUs or on cores.
 
         Scans all nets and thousands of jobs, so call it once and then use `SelfplayShareBalance.with_core_seconds`.
         """
         games = self._settings.active_games
         if len(games) == 1:
             return SelfplayShareBalance({games[0]: 1.0}, {games[0]: 0.0})
-        return SelfplayShareBalance(self.target_shares(state, now), self.recent_core_seconds(state, now))
+        return SelfplayShareBalance(self.target_shares(state, now), self.recent_core_seconds(state, now, on_gpu=on_gpu))
 
     def assign_games_to_rentals(self, state: ClusterState, now: float, unfit: Collection[str]) -> GameAssignment:
         """The configurations that each rented machine plays; other machines play whichever has its turn."""
         working_nodes = (node for node, member in state.members.items() if member.cores and not member.draining)
         nodes = [node for node in working_nodes if node not in unfit and state.is_rented(node)]
-        if len(nodes) < (1 if len(self._settings.active_games) > 1 else ASSIGNED_MIN):
+        if not nodes or len(self._settings.active_games) <= 1:
             return {}
         resting_games = {wait.game for wait in self.pause_conditions(state, now)}
         resting_games.update(state.rental_paused_games)
@@ -188,13 +194,13 @@ class SelfplayScheduler:
         job_s = 60 * self._settings.selfplay.minutes_per_job
         return max(USAGE_WINDOW_S, USAGE_WINDOW_ROUNDS * job_s / floor) if floor else USAGE_WINDOW_S
 
-    def recent_core_seconds(self, state: ClusterState, now: float) -> Mapping[str, float]:
+    def recent_core_seconds(self, state: ClusterState, now: float, *, on_gpu: bool = False) -> Mapping[str, float]:
         """Core-seconds of selfplay per configuration within `usage_window_s`, with those that active jobs will take."""
         usage = dict.fromkeys(self._settings.active_games, 0.0)
         window_s = self.usage_window_s
         recent = takewhile(lambda job: now - (job.ended_at or 0.0) <= window_s, reversed(state.jobs.finished.values()))
         for job in (*state.jobs.active.values(), *recent):
-            if job.kind == "selfplay" and job.game in usage:
+            if job.kind == "selfplay" and job.game in usage and (job.gpus > 0) == on_gpu:
                 usage[job.game] += self.core_seconds(job, now)
         return usage
 
@@ -287,15 +293,13 @@ def curriculum_weight(learner: Learner, settings: Settings, now: float) -> float
 def assign_games_to_nodes(state: ClusterState, nodes: Sequence[str], shares: Mapping[str, float]) -> GameAssignment:
     """Give each machine one configuration, in proportion to `shares` and with at least one machine for each.
 
-    If there are fewer machines than configurations, the configurations are divided evenly. A machine that would get
-    more configurations than it has cores is left out.
+    If there are fewer machines than configurations, the configurations are divided evenly.
     """
     games = tuple(shares)
     if len(games) <= 1:
         return dict.fromkeys(nodes, games) if games else {}
     if len(nodes) < len(games):
-        groups = {node: games[index :: len(nodes)] for index, node in enumerate(nodes)}
-        return {node: group for node, group in groups.items() if len(group) <= state.members[node].cores}
+        return {node: games[index :: len(nodes)] for index, node in enumerate(nodes)}
 
     # Machines keep the game that they played last. The others join the game that is furthest behind.
     last_games = _last_played_game_by_node(state, set(nodes))

@@ -2,7 +2,8 @@
 
 A run is queued when enough new games have arrived since the previous run was queued, no run of the configuration is
 active, and the samples allow it: each may be drawn `training.passes` times, then new ones are needed. Where every
-net has a gauntlet (`evaluation.time_share` is 1) the next run waits for the last net's gauntlet.
+net has a gauntlet (`evaluation.time_share` is 1) the next run waits for the last net's gauntlet. On GPUs it also waits
+for the end of its game's turn (gpu_turns.py).
 """
 
 from collections.abc import Collection
@@ -17,6 +18,7 @@ from managers.deciders.learning.starting_net import bundled_net_wait
 from managers.deciders.learning.traffic_budgets import min_new_net_interval_s
 from managers.deciders.scheduling.cpu_trainers import RUN_CORES_MAX, count_idle_cores, count_training_cores
 from managers.deciders.scheduling.gpu_runs import cancel_or_warn_gpuless_runs, cancel_slow_cpu_runs
+from managers.deciders.scheduling.gpu_turns import gpu_turn_left_s
 from managers.deciders.scheduling.training_limits import (
     active_run_count,
     concurrent_runs_max,
@@ -245,6 +247,8 @@ class TrainingCoordinator:
             return f"{new_games} of {needed} new games"
         if (left_s := self._next_run_at(state, game) - now) > 0:
             return f"the next run can start in {left_s:.0f} s"
+        if turn_s := gpu_turn_left_s(state, self._settings, game, now):
+            return f"the next run can start after {turn_s:.0f} s more of selfplay on a GPU"
         return self.data_shortage_reason(state, game, now)
 
     @property

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from managers.deciders.decision import Decision, wait_condition
 from managers.deciders.scheduling.child_jobs import CHILD_PRIORITY, FAILURES
-from managers.deciders.scheduling.ddp_groups import SLOW_PAUSE_S, DdpGroupPlanner, gpus_used_for_batch
+from managers.deciders.scheduling.ddp_groups import SLOW_PAUSE_S, DdpGroupPlanner
 from managers.deciders.scheduling.training_limits import (
     diloco_group_size,
     mark_silent_as_draining,
@@ -46,7 +46,7 @@ def plan_group(state: ClusterState, settings: Settings, run: Job, pace: SoloTrai
         batch = run.task.batch
         machines, reason = DdpGroupPlanner(state, settings).group_size(host, batch, run.cores, pace.alone_s)
         if machines > 1:
-            return DistributedTrainingPlan("ddp", machines, gpus_used_for_batch(host, batch))
+            return DistributedTrainingPlan("ddp", machines, run.gpus)
     machines = diloco_group_size(state, settings, run, pace.alone_s)
     return DistributedTrainingPlan("diloco", machines, reason=reason if machines == 1 else "")
 

@@ -1,1 +1,1 @@
-"""Allocates this node's GPUs to its jobs by memory and load, and reports their use. Open first: allocator.py."""
+"""Grants this node's GPUs to its jobs, one job for each, and reports their use. Open first: allocator.py."""

@@ -1,7 +1,7 @@
 """OneGpuLimit: gives each training run a single GPU for a while after a run on several has failed. Pure.
 
 Such a failure does not show which GPU is at fault, and usually none is: they only cannot reach each other. A GPU that
-is really broken fails again alone, and is then avoided (memory_ledger.py).
+is really broken fails again alone, and is then avoided (allocator.py).
 """
 
 from dataclasses import dataclass

@@ -15,8 +15,7 @@ REMEDIES: Mapping[str, str] = {
     ),
     ComputeFallback.KERNELS: "selfplay is searching on CPU cores instead; find the cause with `ringrift doctor --gpu`",
     ComputeFallback.PRECISION: "results stay correct; if this persists with later nets, lower the learning rate",
-    ComputeFallback.BATCH: "stop other programs on the GPU, or set jobs.gpu_slots_per_device to auto",
-    ComputeFallback.PRIORITY: "check the free space and the permissions of the data folder",
+    ComputeFallback.BATCH: "stop other programs on the GPU (nvidia-smi lists them)",
     ComputeFallback.ONE_GPU: (
         "read the whole error in the node's log, and run `ringrift doctor --gpu`; a container needs --shm-size=1g"
     ),
@@ -49,7 +48,7 @@ class GpuSlowModeTracker:
             self._latest[kind] = Condition(
                 type=ConditionType.GPU_FALLBACK,
                 reason=kind,
-                severity=Severity.INFO if kind == ComputeFallback.BATCH else Severity.WARNING,  # normal on a shared GPU
+                severity=Severity.INFO if kind == ComputeFallback.BATCH else Severity.WARNING,  # normal on a small GPU
                 message=message,
                 detail=elide_middle(str(report.get("warning"))),
                 remedy=REMEDIES[kind],

@@ -8,11 +8,10 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from managers.cluster.hardware_reports import GpuReport, MachineReport, NodeGpus
 from managers.deciders.scheduling.job_resources import uses_gpu
-from managers.jobs.gpu.memory_ledger import required_gpu_bytes
+from managers.jobs.gpu.allocator import FREE_BYTES_MIN
 from managers.runtime.condition import Condition, ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job, JobStatus
-from managers.state.records.tasks import is_child_task
 from ringrift_core.units import GB
 
 IDLE_S = 60.0  # how long work may wait while a GPU is idle before that is reported: a job takes seconds to start
@@ -29,7 +28,7 @@ def find_gpu_conditions(
 
     # Find the jobs that have been queued or running long enough to have been given a GPU.
     jobs = [job for job in state.jobs.active.values() if uses_gpu(job.task)]
-    waiting = (job for job in jobs if job.status is JobStatus.QUEUED and not is_child_task(job.task))
+    waiting = (job for job in jobs if job.status is JobStatus.QUEUED and (job.gpus or job.kind == "training"))
     overdue_job = next((job for job in waiting if queue_wait_s(job, now) >= IDLE_S), None)
     jobs_by_node: dict[str | None, list[Job]] = {}
     for job in jobs:
@@ -84,9 +83,7 @@ def _describe_idle_gpus(node: str, idle: list[GpuReport], cpu_job: Job | None, q
     gpu_indices = ", ".join(str(device.index) for device in idle)
     activity = "is running on CPU cores there" if job is cpu_job else "is waiting"
     free_bytes = max((device.memory_free_bytes or 0 for device in idle), default=0)
-    if all(device.memory_free_bytes is not None for device in idle) and free_bytes < required_gpu_bytes(
-        job.process_kind
-    ):
+    if all(device.memory_free_bytes is not None for device in idle) and free_bytes < FREE_BYTES_MIN:
         reason = (
             f"only {free_bytes / GB:.1f} GB of its memory is free: stop other programs that use it (nvidia-smi "
             "lists them)"

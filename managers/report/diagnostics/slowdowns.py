@@ -135,11 +135,13 @@ class SlowdownAnalyzer:
             yield from self._idle_causes(row)
 
     def _selfplay_core_share(self, member: Member) -> float:
-        """Return the share of a machine's cores that is available for selfplay. A draining machine has none."""
+        """Return the share of a machine's GPUs, or else of its cores, that selfplay can have; 0 while it drains."""
         if member.draining or not member.cores:
             return 0.0
-        busy_cores = sum(job.cores for job in self._jobs[member.node] if job.kind != "selfplay")
-        return max(0.0, 1 - busy_cores / member.cores)
+        other_jobs = [job for job in self._jobs[member.node] if job.kind != "selfplay"]
+        if member.gpus:
+            return max(0.0, 1 - sum(job.gpus for job in other_jobs) / member.gpus)
+        return max(0.0, 1 - sum(job.cores for job in other_jobs) / member.cores)
 
     def _no_contact_condition(self, row: NodeRow) -> Condition:
         silent_s = row.heard_ago_s
@@ -198,6 +200,8 @@ class SlowdownAnalyzer:
         now = self._inputs.now
         jobs = self._jobs.get(row.node_id, [])
         member = state.members[row.node_id]
+        if any(job.gpus for job in jobs):  # its cores are meant to be idle between matches
+            return
         idle_cores = row.cores - sum(job.cores for job in jobs)
         start_times = [job.started_at or now for job in jobs]
         since = max(self._idle_since.get(row.node_id) or 0.0, member.joined_at, *start_times, 0.0)

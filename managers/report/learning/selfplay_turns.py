@@ -1,6 +1,7 @@
 """Measures what a game's samples cost, and predicts when the game will have had that much selfplay; pure.
 
 Both come from the jobs and counts in the state, so they hold while a game has no core, and after a restart.
+In a cluster with GPUs only they count, since they play nearly all samples: each GPU then stands for a core.
 """
 
 import heapq
@@ -9,6 +10,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from itertools import chain, islice, takewhile
 
+from managers.deciders.scheduling.gpu_turns import TURN_SHARE
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler, SelfplayShareBalance
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import FINISHED_MAX, Job, JobStatus
@@ -46,7 +48,7 @@ def measure_sample_core_s(state: ClusterState, settings: Settings, game: str) ->
             scheduler.core_seconds(job, until),
         )
         for job in chain(state.jobs.active_for_game(game, "selfplay"), finished)
-        if job.started_at is not None
+        if job.started_at is not None and (job.gpus or not state.working_gpus)
     )
     return core_s / samples or None
 
@@ -73,36 +75,43 @@ class SelfplayTurns:
             if left_s <= length_s:
                 return max(0.0, start - now) + left_s
             left_s -= length_s
-        return max(0.0, end - now) + left_s / (share * self.state.working_cores)
+        return max(0.0, end - now) + left_s / (share * self._slots)
 
     @property
     def do_games_take_turns(self) -> bool:
         """Whether there are too few cores to play all games at once."""
-        return 0 < self.state.working_cores < len(self.settings.active_games)
+        return 0 < self._slots < len(self.settings.active_games)
 
     @cached_property
     def _jobs(self) -> list[Job]:
-        return [job for job in self.state.jobs.active.values() if job.kind == "selfplay" and job.node is not None]
+        jobs = (job for job in self.state.jobs.active.values() if job.kind == "selfplay" and job.node is not None)
+        return [job for job in jobs if job.gpus or not self.state.working_gpus]
+
+    @cached_property
+    def _slots(self) -> int:
+        return self.state.working_gpus or self.state.working_cores
 
     @cached_property
     def _cores(self) -> float:
         """The cores that play. Other jobs may have all of them for a moment, but seldom over half for long."""
-        return max(sum(job.cores for job in self._jobs), self.state.working_cores / 2)
+        return max(sum(job.cores for job in self._jobs), self._slots / 2)
 
     @cached_property
     def _balance(self) -> SelfplayShareBalance:
         """Equal shares are assumed, because the present ones favour unplayed games only until their first turn."""
         games = self.settings.active_games
-        received = SelfplayScheduler(self.settings).recent_core_seconds(self.state, self.state.now)
+        received = SelfplayScheduler(self.settings).recent_core_seconds(
+            self.state, self.state.now, on_gpu=self.state.working_gpus > 0
+        )
         return SelfplayShareBalance(dict.fromkeys(games, 1 / len(games)), received)
 
     @cached_property
     def _turns(self) -> dict[str, list[tuple[float, float]]]:
         """The start and end of each game's coming time slices, in the order that the scheduler would choose."""
-        slice_s = 60 * self.settings.selfplay.minutes_per_job
+        slice_s = 60 * self.settings.selfplay.minutes_per_job * (TURN_SHARE if self.state.working_gpus else 1.0)
         now = self.state.now
         turns = defaultdict[str, list[tuple[float, float]]](list)
-        free_at = [now] * max(0, self.state.working_cores - len(self._jobs))
+        free_at = [now] * max(0, self._slots - len(self._jobs))
         for job in self._jobs:
             end = max(now, (job.started_at or now) + slice_s)
             turns[job.game].append((now, end))

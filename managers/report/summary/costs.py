@@ -55,7 +55,7 @@ def find_rental_stage(ledger: Ledger | None) -> RentalStage:
 def record_game_usage(ledger: Ledger, state: ClusterState, now: float) -> Ledger:
     """Attribute the time since the ledger's last charge to the games whose jobs the rented machines hold.
 
-    A machine's price is divided among its jobs by their cores.
+    A machine's price is divided among its jobs by their GPUs, or by their cores if none has a GPU.
     """
     intervals = list(ledger.game_usage)
     start = max(ledger.charged_at, ledger.last_rented_at, now - SAMPLE_MAX_S)
@@ -67,9 +67,10 @@ def record_game_usage(ledger: Ledger, state: ClusterState, now: float) -> Ledger
     for rental in ledger.rentals.values():
         jobs = jobs_by_node.get(rental.node_name, ())
         machine_dollars = rental.hourly_cost(now) * (now - start) / HOUR_S
-        busy_cores = max(1, sum(job.cores for job in jobs))
-        for job in jobs:
-            dollars[job.game] += machine_dollars * job.cores / busy_cores
+        has_gpu_job = any(job.gpus for job in jobs)
+        weights = [job.gpus if has_gpu_job else job.cores for job in jobs]
+        for job, weight in zip(jobs, weights, strict=True):
+            dollars[job.game] += machine_dollars * weight / sum(weights)
     intervals.append(GameUsage(start=start, end=now, dollars=dollars))
 
     # Merge the two neighbours that are shortest for their age, so that recent periods stay the most precise.

@@ -11,7 +11,7 @@ from managers.state.records.learners import Learner
 from managers.state.records.tasks import TrialDesign
 from ringrift_core.players.names import EXPERT, EXPERT_V2
 
-RETIRED_SETTINGS = frozenset({"training.net_version"})
+RETIRED_SETTINGS = frozenset({"training.net_version", "jobs.gpu_slots_per_device"})
 
 
 def migrate_state(state: ClusterState) -> ClusterState:
@@ -21,6 +21,7 @@ def migrate_state(state: ClusterState) -> ClusterState:
     if state.schema_version == 1:
         state = schema1.forget_unstored_details(state)
     state = _cancel_rival_jobs(state)
+    state = _cancel_selfplay_teams(state)
     state = _add_run_histories(state)
     state = _pin_experts(state)
     state = _drop_retired_settings(state)
@@ -35,6 +36,15 @@ def _cancel_rival_jobs(state: ClusterState) -> ClusterState:
     for job in state.jobs.active.values():
         if job.kind == "rival":
             table = jobs.cancel(table, job.id, "the larger net is no longer needed", state.now)
+    return state.model_copy(update={"jobs": table})
+
+
+def _cancel_selfplay_teams(state: ClusterState) -> ClusterState:
+    """Up to 0.6.0, a selfplay job could have a process on each of several cores. One process would leave them idle."""
+    table = state.jobs
+    for job in state.jobs.active.values():
+        if job.task.kind == "selfplay" and not job.task.games and job.cores > 1:
+            table = jobs.cancel(table, job.id, "selfplay now has one job for each core or GPU", state.now)
     return state.model_copy(update={"jobs": table})
 
 

@@ -89,6 +89,7 @@ class Job(StateRecord):
     pace: SoloTrainingTime | None = optional_field(None)
     pinned_node: Name | None = optional_field(None)  # the only node that may run it, at a user's request
     journal_node: Name | None = optional_field(None)  # where a job of JOURNALED_KINDS last started
+    gpus: Count = optional_field(0)  # the GPUs of its latest assignment; before the first, those that it requests
 
     @property
     def kind(self) -> str:
@@ -194,14 +195,16 @@ def validate_gauntlet_part(jobs: JobTable, task: tasks.GauntletPartTask) -> None
         raise CommandRefused(RefusalCode.EMPTY_BLOCK_RANGE, first=task.first, last=task.last)
 
 
-def assign(jobs: JobTable, job: str, *, node: str, session: int, fence: int, now: float) -> JobTable:
+def assign(jobs: JobTable, job: str, *, node: str, session: int, fence: int, now: float, gpus: int = 0) -> JobTable:
     """Lease a queued job to a node."""
     record = _require_active(jobs, job)
     if record.status is not JobStatus.QUEUED:
         raise CommandRefused(RefusalCode.JOB_NOT_QUEUED, job=job, status=record.status)
     if record.not_before > now:
         raise CommandRefused(RefusalCode.JOB_IN_BACKOFF, job=job, seconds=round(record.not_before - now))
-    return _update_job(jobs, record, status=JobStatus.LEASED, node=node, session=session, fence=fence, **NO_REASON)
+    return _update_job(
+        jobs, record, status=JobStatus.LEASED, node=node, session=session, fence=fence, gpus=gpus, **NO_REASON
+    )
 
 
 def start(jobs: JobTable, job: str, fence: int, now: float) -> JobTable:

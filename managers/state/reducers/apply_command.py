@@ -68,7 +68,13 @@ class WorkingState:
         self.transitions.append(StateTransition(what=what, **subjects))
 
     def queue_job(
-        self, task: tasks.Task, priority: int, cores: int, attempts_max: int, pinned_node: str | None = None
+        self,
+        task: tasks.Task,
+        priority: int,
+        cores: int,
+        attempts_max: int,
+        pinned_node: str | None = None,
+        gpus: int = 0,
     ) -> None:
         """Queue a new job, named after its kind, its configuration and the seq."""
         name = f"{task.kind}-{task.game}-{self.seq}"
@@ -80,6 +86,7 @@ class WorkingState:
             attempts_max=attempts_max,
             queued_at=self.now,
             pinned_node=pinned_node,
+            gpus=gpus,
         )
         self.update(jobs=queue.enqueue(self.state.jobs, job))
         self.job = name
@@ -153,7 +160,9 @@ def _enqueue_job(change: WorkingState, payload: commands.Enqueue) -> None:
         if payload.task.model != learner.champion:
             raise CommandRefused(RefusalCode.CANARY_NEEDS_CHAMPION)
         change.set_learner(learner.model_copy(update={"canaries": learner.canaries + 1, "canary_at": change.now}))
-    change.queue_job(payload.task, payload.priority, payload.cores, payload.attempts_max, payload.pinned_node)
+    change.queue_job(
+        payload.task, payload.priority, payload.cores, payload.attempts_max, payload.pinned_node, payload.gpus
+    )
 
 
 def _assign_job(change: WorkingState, payload: commands.Assign) -> None:
@@ -165,7 +174,13 @@ def _assign_job(change: WorkingState, payload: commands.Assign) -> None:
         raise CommandRefused(RefusalCode.NODE_DRAINING, node=payload.node)
 
     jobs = queue.assign(
-        state.jobs, payload.job, node=payload.node, session=payload.session, fence=change.seq, now=change.now
+        state.jobs,
+        payload.job,
+        node=payload.node,
+        session=payload.session,
+        fence=change.seq,
+        now=change.now,
+        gpus=payload.gpus,
     )
     change.update(jobs=jobs)
     _add_job_transition(change, TransitionKind.JOB_LEASED, payload.job)

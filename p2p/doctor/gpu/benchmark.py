@@ -1,6 +1,6 @@
-"""GpuBenchmark: runs selfplay and training on all GPUs of this machine alone and together, and measures them.
+"""GpuBenchmark: runs selfplay and then training on all GPUs of this machine, and measures them.
 
-The jobs are those of a node: the same job specs, launcher and environment, and one selfplay process on each GPU. They
+The jobs are those of a node: the same job specs, launcher and environment, and one process on each GPU. They
 work in their own folder, with the net of `ringrift bench` and with games that the heuristic plays at the beginning.
 """
 
@@ -32,7 +32,6 @@ from p2p.doctor.gpu.results import (
     ForeignGpuProcess,
     GpuBenchmarkReport,
     GpuMeasurement,
-    GpuSharingResult,
     NetBenchmarkResult,
     NetBenchmarkSpec,
 )
@@ -50,12 +49,12 @@ GAMES = 400  # heuristic games that serve as training data
 PASSES = 1000.0
 SAMPLES = 1 << 40
 STEPS = 1 << 30
-AUTO_BATCH = 512  # the batch size that the loop chooses when one GPU runs both selfplay and training
+AUTO_BATCH = 512  # a batch size that the loop chooses on a single GPU
 END_S = 1.0  # time for the driver to forget processes that have ended
 IDLE_PROBES = 8  # readings of each GPU's load before the benchmark starts
 IDLE_PROBE_S = 0.25  # interval between those readings
 
-ResultsByGpu = dict[str, dict[str, FactModel | None]]  # by UUID of the GPU, then by field of GpuMeasurement
+ResultsByGpu = dict[str, dict[str, FactModel | int | None]]  # by UUID of the GPU, then by field of GpuMeasurement
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +69,7 @@ class GpuBenchmarkPlan:
     settle_s: float = 25.0  # time for selfplay to get most of its games under way
     measure_s: float = 15.0
     limit_s: float = 20.0  # limit for one measurement of speed or memory
-    net_changes: int = 5  # how often selfplay switches nets before training starts, and again during it
+    net_changes: int = 5  # how often selfplay switches nets
     job_command: Sequence[str] = JOB_COMMAND
     net_command: Sequence[str] = NET_COMMAND
     all_reduce_command: Sequence[str] = ALL_REDUCE_COMMAND
@@ -78,8 +77,8 @@ class GpuBenchmarkPlan:
 
     @property
     def jobs_time_limit_s(self) -> float:
-        """The longest time for all jobs: two kinds start, and there are five measurements."""
-        return 2 * self.start_s + self.settle_s + 5 * self.limit_s
+        """The longest time for all jobs: two kinds start, and there are three measurements."""
+        return 2 * self.start_s + self.settle_s + 3 * self.limit_s
 
 
 class BenchmarkError(RingriftError):
@@ -100,9 +99,7 @@ class GpuBenchmark:
         self._settings = settings
         self._plan = plan
         self._folder = NodeFolder(folder)
-        one_process = settings.jobs.model_copy(update={"gpu_slots_per_device": "auto"})
-        job_settings = LiveSettings(settings.model_copy(update={"jobs": one_process}))
-        self._host = JobNodeContext("doctor", 1, job_settings, self._folder)
+        self._host = JobNodeContext("doctor", 1, LiveSettings(settings), self._folder)
         self._probe = probe
         self._announce = announce
         self._cores = settings.node.cores or usable_cores()
@@ -193,14 +190,12 @@ class GpuBenchmark:
         }
 
     def _build_report(self, gpus: tuple[GpuMeasurement, ...], problem: str = "") -> GpuBenchmarkReport:
-        slots = self._settings.jobs.gpu_slots_per_device
         training = build_benchmark_job("training", self._training_task("0" * 64))
         return GpuBenchmarkReport(
             trouble=problem,
             game=self._plan.game,
             size=self._plan.size,
             cores=self._cores,
-            slots=None if slots == "auto" else slots,
             batch=self._batch_size,
             threads=self._host.thread_count(training, self._training_cores, 1),
             precision=self._settings.training.precision,
@@ -323,57 +318,40 @@ class GpuBenchmark:
         )
 
     async def _run_jobs(self, launcher: LocalLauncher, gpus: Sequence[Gpu], sha256: str) -> "ResultsByGpu":
-        await asyncio.sleep(END_S)  # the GPU allocator must not count the bare net's load and memory
+        await asyncio.sleep(END_S)  # the bare net's memory must not count as taken
         runner = BenchmarkJobRunner(self._host, launcher, lambda: tuple(map(self._load.latest_reading, gpus)))
         try:
             return await self._measure_jobs(runner, sha256)
         finally:
-            await runner.close()
+            await runner.stop()
 
     async def _measure_jobs(self, jobs: BenchmarkJobRunner, sha256: str) -> "ResultsByGpu":
-        """Measure selfplay alone, both kinds of job together, and training alone.
-
-        As on a node, training starts while selfplay fills the GPUs.
-        """
+        """Measure selfplay, its memory across changes of net, and training."""
         plan = self._plan
         nets = (self._folder.net(sha256), self._made_net_path)
         meter = WorkloadMeter(jobs, self._load, self._batch_size, self._decisions_per_game, plan.start_s, plan.limit_s)
 
         self._announce("3 of 5: measuring selfplay")
-        await jobs.start_selfplay(self._selfplay_task(sha256))
+        await jobs.start(self._selfplay_task(sha256))
         await jobs.wait_until_jobs_satisfy("selfplay", lambda job: job.is_computing, time.monotonic() + plan.start_s)
         await asyncio.sleep(plan.settle_s)
         selfplay = await meter.measure_job_throughput("selfplay", plan.measure_s)
 
-        self._announce("4 of 5: measuring selfplay and training together, with changes of net")
-        # Measure before training too: a paused job does not evaluate with its new net, which hides some leaks.
-        growth = [await meter.measure_memory_growth(nets, plan.net_changes)]
-        deadline = time.monotonic() + plan.start_s
-        await jobs.start_training(self._training_task(sha256), plan.size, self._training_cores)
-        await jobs.wait_until_jobs_satisfy("training", lambda monitor: monitor.is_computing, deadline)
-        growth.append(await meter.measure_memory_growth(nets, plan.net_changes))
-        measurements = (meter.measure_job_throughput(kind, plan.measure_s) for kind in ("selfplay", "training"))
-        shared_throughputs = await asyncio.gather(*measurements)
+        self._announce("4 of 5: measuring selfplay's memory with changes of net")
+        growth = await meter.measure_memory_growth(nets, plan.net_changes)
+        await jobs.stop()
 
-        self._announce("5 of 5: measuring training alone")
-        await jobs.stop_selfplay()
+        self._announce("5 of 5: measuring training")
+        await jobs.start(self._training_task(sha256), self._training_cores)
+        await jobs.wait_until_jobs_satisfy("training", lambda job: job.is_computing, time.monotonic() + plan.start_s)
         training = await meter.measure_job_throughput("training", plan.measure_s)
-
-        def sharing(uuid: str) -> GpuSharingResult | None:
-            if self._settings.uses_slurm:  # Slurm gives each job its own GPUs
-                return None
-            shared_selfplay, shared_training = (throughputs[uuid] for throughputs in shared_throughputs)
-            alone_per_s = training[uuid].per_s
-            return GpuSharingResult(
-                selfplay=shared_selfplay,
-                training=shared_training,
-                training_share=round(shared_training.per_s / alone_per_s, 3) if alone_per_s else None,
-                net_changes=meter.net_changes,
-                growth_per_net_bytes=max((size for phase in growth if (size := phase[uuid]) is not None), default=None),
-            )
-
         return {
-            uuid: {"selfplay": selfplay[uuid], "training": training[uuid], "sharing": sharing(uuid)}
+            uuid: {
+                "selfplay": selfplay[uuid],
+                "training": training[uuid],
+                "net_changes": meter.net_changes,
+                "growth_per_net_bytes": growth[uuid],
+            }
             for uuid in selfplay
         }
 
@@ -390,7 +368,7 @@ def build_gpu_measurement(
     gpu: Gpu,
     before: Sequence[GpuSnapshot],
     after: GpuSnapshot,
-    results: Mapping[str, FactModel | None],
+    results: Mapping[str, FactModel | int | None],
     load: GpuLoadMonitor,
 ) -> GpuMeasurement:
     """Combine a GPU's results with its use by other programs `before` and `after` the benchmark."""

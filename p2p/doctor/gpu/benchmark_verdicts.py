@@ -1,4 +1,4 @@
-"""Turns GPU measurements into check results on speed, sharing and memory, and explains failures. No I/O."""
+"""Turns GPU measurements into check results on speed and memory, and explains failures. No I/O."""
 
 from collections.abc import Iterator
 from math import ceil
@@ -6,7 +6,7 @@ from math import ceil
 from managers.runtime.condition import Condition
 from managers.state.printable_line import elide_middle
 from p2p.doctor.check_result import fail, ok, warn
-from p2p.doctor.gpu.results import AllReduceResult, GpuBenchmarkReport, GpuMeasurement, GpuSharingResult, JobThroughput
+from p2p.doctor.gpu.results import AllReduceResult, GpuBenchmarkReport, GpuMeasurement, JobThroughput
 from ringrift_core.units import GB, MB
 
 SELFPLAY_BUSY = 0.9  # minimum share of the time in which the GPU must compute
@@ -21,9 +21,6 @@ RESERVED_BYTES = 2_000_000_000  # GPU memory that a driver may keep for itself
 HOT_SHARE = 0.1  # share of the time in which heat may throttle a GPU
 CORES_BUSY = 0.7  # a job that uses less of its core is waiting for something else
 MACHINE_BUSY = 0.9  # share of all cores: above it the jobs wait for cores
-TRAINING_SHARE_MIN = 0.8  # share of its speed that training must keep beside selfplay
-BUSY_MIN = 0.9  # minimum utilization of a GPU that selfplay and training share
-SELFPLAY_SHARE_MAX = 0.2  # selfplay that keeps more than this share of its speed is not yielding to training
 GROWTH_BYTES_MAX = 5 * MB  # per net; a process plays with up to 40 nets
 REPORT_BUG = "rerun the test with --json, and include the output in a bug report"
 
@@ -33,11 +30,6 @@ def assess_gpu_benchmark(report: GpuBenchmarkReport) -> tuple[Condition, ...]:
     if report.trouble or not report.gpus:
         return (fail("gpu", report.trouble or "this machine has no NVIDIA GPU; see nvidia-smi"),)
     lines = [line for gpu in report.gpus for line in assess_gpu_measurement(gpu, report)]
-    if report.slots is not None and has_usable_gpu(report):
-        text = (
-            f"jobs.gpu_slots_per_device is {report.slots}, but the test ran one selfplay process per GPU, as auto does"
-        )
-        lines.append(warn("slots", text, "set it to auto, so that this process gets all cores and free GPU memory"))
     if report.all_reduce is not None and has_usable_gpu(report):
         lines.append(assess_all_reduce(report.all_reduce))
     return tuple(lines)
@@ -73,7 +65,8 @@ def assess_gpu_measurement(gpu: GpuMeasurement, report: GpuBenchmarkReport) -> I
     if busy < SELFPLAY_BUSY and not gpu.selfplay.trouble:
         yield explain_gpu_underuse(f"{name} cause", gpu, busy, report)
     yield assess_training_gpu_use(f"{name} training", gpu, report)
-    yield from assess_gpu_sharing(name, gpu)
+    if not gpu.selfplay.trouble:
+        yield assess_memory_growth(f"{name} memory", gpu)
     if gpu.heat.slowed_share >= HOT_SHARE:
         degrees = "overheated" if gpu.heat.celsius is None else f"reached {gpu.heat.celsius} °C"
         text = f"it {degrees} and was thermally throttled {gpu.heat.slowed_share:.0%} of the time"
@@ -202,47 +195,16 @@ def warn_if_fp32_is_slower(name: str, gpu: GpuMeasurement, report: GpuBenchmarkR
             yield fail(name, f"{kind} uses fp32 ({fp32:,.0f} {unit}/s), but {faster}", advice)
 
 
-def assess_gpu_sharing(name: str, gpu: GpuMeasurement) -> Iterator[Condition]:
-    """Yield the checks of speed and memory for a GPU that selfplay and training have shared."""
-    if gpu.sharing is not None and not gpu.selfplay.trouble and not gpu.training.trouble:
-        yield _assess_shared_gpu_speed(f"{name} sharing", gpu, gpu.sharing)
-        yield _assess_memory_growth(f"{name} memory", gpu, gpu.sharing)
-
-
-def _assess_shared_gpu_speed(name: str, gpu: GpuMeasurement, sharing: GpuSharingResult) -> Condition:
-    share = sharing.training_share
-    busy = sharing.training.busy_share
-    if sharing.selfplay.jobs and sharing.selfplay.trouble:
-        return fail(name, f"selfplay failed after a new net or beside training: {sharing.selfplay.trouble}", REPORT_BUG)
-    if share is None:
-        return warn(name, "training made too few steps to be measured", "rerun the test with a smaller --size")
-
-    text = f"beside selfplay, training runs at {share:.0%} of its speed alone"
-    if not sharing.selfplay.jobs:
-        text = "selfplay leaves the GPU during training"
-    if busy is not None:
-        text += f", and the GPU is {busy:.0%} busy"
-
-    if sharing.selfplay.jobs and share < TRAINING_SHARE_MIN:
-        advice = "selfplay has paused, so look for other programs that use the GPU or the cores"
-        if sharing.selfplay.per_s > SELFPLAY_SHARE_MAX * gpu.selfplay.per_s:
-            advice = f"selfplay does not yield; {REPORT_BUG}"
-        return warn(name, text, f"at least {TRAINING_SHARE_MIN:.0%} of its speed is expected: {advice}")
-    if busy is not None and busy < BUSY_MIN:
-        advice = "raise training.batch_size or the net's size"
-        return warn(name, text, f"at least {BUSY_MIN:.0%} busy is expected: {advice}")
-    return ok(name, text)
-
-
-def _assess_memory_growth(name: str, gpu: GpuMeasurement, sharing: GpuSharingResult) -> Condition:
-    growth = sharing.growth_per_net_bytes
+def assess_memory_growth(name: str, gpu: GpuMeasurement) -> Condition:
+    """Check that selfplay does not take more GPU memory with each new net."""
+    growth = gpu.growth_per_net_bytes
     if gpu.memory_free_bytes is None:
         return ok(name, "not measured: the driver does not report this GPU's memory")
     if growth is None:
         return warn(name, "not measured: selfplay was too slow to switch nets", "rerun the test with a smaller --size")
-    text = f"GPU memory grows by {growth / MB:,.0f} MB per net ({sharing.net_changes} changes of net)"
+    text = f"GPU memory grows by {growth / MB:,.0f} MB per net ({gpu.net_changes} changes of net)"
     if growth > GROWTH_BYTES_MAX:
-        advice = f"this can crowd out training; {REPORT_BUG}"
+        advice = f"selfplay may run out of memory; {REPORT_BUG}"
         return warn(name, text, advice)
     return ok(name, text)
 

@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from statistics import fmean
 
-from managers.jobs.gpu.allocator import GpuAllocator
 from managers.machine.gpu_probe import Gpu, GpuSnapshot
 from managers.state.ports import JobExit, JobMessage, JobProcess
 from p2p.doctor.gpu.results import ThermalStats
@@ -22,7 +21,7 @@ class JobMonitor:
 
     kind: str
     child: JobProcess
-    grants: GpuAllocator | None = None  # the allocator that checks the job's device reports
+    gpu_uuid: str = ""  # of the GPU that it was given
     device: str = ""  # the device on which the job's net has run
     search_on: str = ""
     fallback: str = ""  # its warning that it does without CUDA kernels or graphs
@@ -31,19 +30,12 @@ class JobMonitor:
     last: JobMessage = field(default_factory=dict)
     net_changes: int = 0  # net switches after which the job has reported progress
     _nets_loaded: int = 0
-    _last_uuid: str = ""  # remembers the GPU of a failed job after its grant has ended
 
     async def read_reports(self) -> None:
         """Read the job's reports until it ends."""
         async for report in self.child.reports():
             self.last = report
-            if self.grants is not None:
-                self.grants.check_device_report(self.child.name, report)
             match report:
-                case {"standby": 1}:
-                    self.device = ""
-                    self.reports = []
-                    self._last_uuid = ""
                 case {"event": "device", "device": device}:
                     self.device = str(device)
                 case {"fallback": ComputeFallback.KERNELS, "warning": warning}:
@@ -55,13 +47,6 @@ class JobMonitor:
                     self.search_on = str(report.get("search_on", ""))
                     self.net_changes = self._nets_loaded
         self.ending = await self.child.wait()
-
-    @property
-    def gpu_uuid(self) -> str:
-        """The UUID of the GPU that the job was granted; "" while it is on standby."""
-        if self.grants is not None and (granted := self.grants.granted_gpus(self.child.name)):
-            self._last_uuid = granted[0].uuid
-        return self._last_uuid
 
     @property
     def is_computing(self) -> bool:

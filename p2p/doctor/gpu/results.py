@@ -85,16 +85,6 @@ class JobThroughput(FactModel):
     trouble: str = ""  # why nothing was measured, or where the net computed instead
 
 
-class GpuSharingResult(FactModel):
-    """Selfplay and training on one GPU at the same time, and the memory that changes of net take."""
-
-    selfplay: JobThroughput = JobThroughput()
-    training: JobThroughput = JobThroughput()
-    training_share: float | None = None  # training speed relative to running alone; None if not measured
-    net_changes: int = 0
-    growth_per_net_bytes: int | None = None  # summed over all processes; None if not measured
-
-
 class ThermalStats(FactModel):
     """The temperature of a GPU during the measurement."""
 
@@ -123,7 +113,8 @@ class GpuMeasurement(FactModel):
     net: NetBenchmarkResult = NetBenchmarkResult()
     selfplay: JobThroughput = JobThroughput()
     training: JobThroughput = JobThroughput()
-    sharing: GpuSharingResult | None = None
+    net_changes: int = 0  # how often selfplay switched nets while its memory was measured
+    growth_per_net_bytes: int | None = None  # None if not measured
     heat: ThermalStats = ThermalStats()
 
 
@@ -134,7 +125,6 @@ class GpuBenchmarkReport(FactModel):
     game: str = ""
     size: str = ""  # net size
     cores: int = 1  # cores available to jobs
-    slots: int | None = None  # the value of `jobs.gpu_slots_per_device`; None: auto, which the test always uses
     batch: int = 256  # samples in a training step
     threads: int = 1  # threads of a training run, which replay its samples
     precision: str = "auto"  # the value of `training.precision`

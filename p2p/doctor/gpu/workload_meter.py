@@ -93,7 +93,7 @@ def memory_growth_per_net_swap(free_bytes: Sequence[int | None], skipped: int = 
     """Return the median growth of peak memory use per change of net, or None if there are too few readings.
 
     The first `skipped` changes are ignored. The median filters out one-off allocations. Using the peak filters out
-    paused jobs, which release their cached memory at each change and allocate it again when they resume.
+    cached memory that is released at one change and allocated again later.
     """
     lowest_free_bytes = accumulate((reading for reading in free_bytes if reading is not None), min)
     drops = [before - after for before, after in pairwise(lowest_free_bytes)][skipped:]

@@ -14,7 +14,6 @@ from time import monotonic
 from managers.audit.schedule import AuditRequest, AuditResult
 from managers.files.file_ref import FileRef
 from managers.files.shard_table import remove_shard
-from managers.jobs.gpu.allocator import cuda_visible_devices
 from p2p.exchange.audits.shard_acceptance import JOB_LAG_S, SHARD_BYTES_MAX
 from p2p.exchange.audits.shard_source import GuestShardSource
 from p2p.exchange.context import FileExchangeContext
@@ -46,9 +45,7 @@ class Auditor:
         """Check the games that a request names."""
         if self._lock.locked():
             return AuditResult(error=f"{self._node.name} is busy with another audit")
-        usable_gpus = (gpu for gpu in self._node.machine.gpus() if not (gpu.trouble or gpu.exclusive))
-        gpus = sorted(usable_gpus, key=lambda gpu: gpu.memory_free_bytes or 0)
-        reader = ShardReaderProcess(cuda_visible_devices(gpus[-1:]))  # ends with the audit, freeing GPU memory
+        reader = ShardReaderProcess()  # ends with the audit, freeing its memory
         async with self._lock:
             try:
                 async with asyncio.timeout(AUDIT_S):

@@ -1,4 +1,4 @@
-"""What every job process uses at run time: stop requests and reports, GPU priority, net reloading and game recording.
+"""What every job process uses at run time: stop requests and reports, net reloading and game recording.
 
 Open first: lifecycle.py.
 """

@@ -5,9 +5,7 @@ on a machine without a GPU can therefore replace them, together with `gpu_net.Gp
 """
 
 import logging
-from functools import cache
 
-import pynvml
 import torch
 
 logger = logging.getLogger(__name__)
@@ -30,20 +28,6 @@ def gpu_uuid(device: torch.device) -> str:
     of a GPU may have the UUID of the whole GPU.
     """
     return f"GPU-{torch.get_device_module(device).get_device_properties(device).uuid}"
-
-
-def gpu_busy_percent(device: torch.device) -> float | None:
-    """The load of a GPU from all processes, in about the last second. None for a CPU or a slice, which report none."""
-    try:
-        return torch.cuda.utilization(device) if device.type == "cuda" else None
-    except (RuntimeError, pynvml.NVMLError) as error:
-        _warn_once(f"cannot read the GPU's load, so other jobs may pause for training without need: {error}")
-        return None
-
-
-@cache
-def _warn_once(message: str) -> None:
-    logger.warning("%s", message)
 
 
 def set_current_gpu(device: torch.device) -> None:

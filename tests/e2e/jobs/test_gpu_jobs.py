@@ -10,7 +10,6 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -108,11 +107,9 @@ def test_a_grant_that_is_dropped_on_the_way_is_found(tmp_path: Path, monkeypatch
 
     async def run() -> None:
         async with node_with_net(tmp_path, 2) as (pipeline, _):
-            await until(lambda: len(computing(pipeline, "selfplay")) == 2)
-            found: dict[Any, str] = {it.gpu: it.device_mismatch for it in computing(pipeline, "selfplay")}
-            assert found[0].startswith(
-                f"it was granted {A} but is running on CPU cores: install a CUDA build of PyTorch"
-            )
-            assert found[1] == f"it was granted {B} but is running on {A}"
+            gpus = pipeline.node.jobs.gpus
+            await until(lambda: gpus.problem.startswith("GPU 0 cannot be used by PyTorch: install a CUDA build"))
+            (astray,) = await until(lambda: [it for it in computing(pipeline, "selfplay") if it.gpu == 1])
+            assert astray.device_mismatch == f"it was granted {B} but is running on {A}"
 
     asyncio.run(run())

@@ -1,7 +1,7 @@
 """`ringrift-p2p doctor --gpu` on a simulated RTX 3070: jobs, launcher and checks are the shipped ones.
 
 The doctor measures in real time, which depends on the host's load. So verdicts on speed are tested in
-gpu/test_benchmark_verdicts.py, and the priority of training in test_gpu_sharing.py, on the simulated clock.
+gpu/test_benchmark_verdicts.py.
 """
 
 import json
@@ -76,14 +76,13 @@ def test_a_healthy_gpu_is_measured_with_one_selfplay_job(machine: Machine):
     code, found = machine.examine()
     (gpu,) = found["measured"]["gpus"]
     assert (gpu["selfplay"]["jobs"], gpu["selfplay"]["trouble"], gpu["training"]["trouble"]) == (1, "", "")
-    assert gpu["sharing"]["training_share"] > 0
     assert gpu["net"]["computed_on"] == UUID
     assert gpu["net"]["precision"] == "bf16"
     assert (gpu["net"]["search"]["trouble"], gpu["net"]["search"]["search_on"]) == ("", "cores")
     assert gpu["net"]["search"]["share"] > 0
     assert gpu["selfplay"]["search_on"] == "cores"
-    assert (gpu["sharing"]["selfplay"]["jobs"], gpu["sharing"]["net_changes"]) == (1, 6)
-    assert gpu["sharing"]["growth_per_net_bytes"] == 0
+    assert gpu["net_changes"] == 3
+    assert gpu["growth_per_net_bytes"] == 0
     lines = failed(found)
     assert (code, found["ok"]) == ((1, False) if lines else (0, True))
     assert gpu["selfplay"]["busy_share"] > 0
@@ -93,7 +92,7 @@ def test_a_healthy_gpu_is_measured_with_one_selfplay_job(machine: Machine):
 
 def test_each_planted_fault_is_named(machine: Machine):
     machine.card.programs = {4242: ("blender", 5 << 30)}
-    code, found = machine.examine("fp32 leak kernels", "--set", "jobs.gpu_slots_per_device=1")
+    code, found = machine.examine("fp32 leak kernels")
     lines = failed(found)
     assert code == 1
     (gpu,) = found["measured"]["gpus"]
@@ -106,9 +105,8 @@ def test_each_planted_fault_is_named(machine: Machine):
     assert "blender (process 4242) is using 5.4 GB of GPU memory" in lines["GPU 0 programs"]
     assert lines.keys() - {"GPU 0 training", "GPU 0 precision", "GPU 0 cause", "GPU 0 selfplay"} == {"GPU 0 programs"}
     warnings = {finding["check"]: finding["advice"] for finding in found["findings"] if finding["level"] == "warn"}
-    assert "can crowd out training" in warnings["GPU 0 memory"]
+    assert "may run out of memory" in warnings["GPU 0 memory"]
     assert "upgrade the NVIDIA driver" in warnings["GPU 0 search"]
-    assert "set it to auto" in warnings["slots"]
 
 
 def test_preparations_that_fail_are_one_error(machine: Machine, monkeypatch: pytest.MonkeyPatch):

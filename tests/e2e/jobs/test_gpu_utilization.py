@@ -12,12 +12,12 @@ from tests.support.system.waiting import until
 SETTINGS = {"node.cores": 4, "training.trigger_threshold_games": 1_000_000, "training.distilled_size": None}
 
 
-def test_one_process_computes_on_the_gpu_and_the_other_jobs_are_on_standby(tmp_path):
+def test_one_process_computes_on_the_gpu_with_all_cores(tmp_path):
     async def run() -> None:
         async with playing_node(tmp_path, gpu, GAME, SETTINGS) as pipeline:
             running = pipeline.node.jobs.running.values()
             (playing,) = await until(lambda: [active for active in running if active.device == gpu.uuid], limit_s=300)
-            await until(lambda: sum(active.progress.get("standby") == 1 for active in running) == 3)
+            assert [active.job.kind for active in running].count("selfplay") == 1
             assert len(gpu.device.contexts) == 1
             assert read_spec(pipeline.node.folder.job(playing.job.id) / "spec.json").threads == 4
 

@@ -24,9 +24,7 @@ def test_idle_gpus_and_fallbacks_of_jobs_are_conditions(tmp_path: Path, monkeypa
                 return [it.message for it in lacks if it.type == "GpuDegraded" and it.message.startswith("2 GPUs")]
 
             (text,) = await until(found)
-            assert text.startswith(
-                "2 GPUs were busy for only 0 % of the last 5 minutes with 1 job each; use a larger net"
-            )
+            assert text.startswith("2 GPUs were busy for only 0 % of the last 5 minutes; use a larger net")
             assert text in {it.message for it in pipeline.node.report.machine.conditions}
             active = pipeline.node.conditions.refresh()
             assert [condition.detail for condition in active if condition.type == "GpuFallback"] == ["no compiler"]

@@ -10,7 +10,6 @@ import sys
 import torch
 
 from p2p.doctor.gpu import bare_net
-from ringrift_core.config.environment import GPU_LEASES
 from ringrift_core.errors import CudaError
 from ringrift_core.jobs import selfplay, training
 from ringrift_core.jobs.__main__ import main
@@ -57,6 +56,5 @@ if __name__ == "__main__":
     if "leak" in PLANTED:
         GpuNet.load_weights = leak_stream
     if program == "job" and os.environ["CUDA_VISIBLE_DEVICES"]:
-        assert GPU_LEASES in os.environ, "selfplay must yield to training, as on a node"
         pace_selfplay(REST_S)
     sys.exit(bare_net.main() if program == "net" else main())

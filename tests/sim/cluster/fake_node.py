@@ -12,11 +12,10 @@ from managers.audit import trust
 from managers.cluster.hardware_reports import OWN_VERSIONS
 from managers.cluster.heartbeat_table import NodeReport, ReportedRunningJob
 from managers.deciders.scheduling.free_capacity import ReportedCapacity
-from managers.deciders.scheduling.job_resources import job_memory_bytes, jobs_per_gpu_max, uses_gpu
+from managers.deciders.scheduling.job_resources import job_memory_bytes, uses_net
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.jobs.game_counts import report_interval_s
-from managers.jobs.gpu.allocator import GpuAllocator
 from managers.jobs.progress_summary import JobProgress, ProgressMetrics
-from managers.machine.gpu_probe import Gpu
 from managers.state.cluster_state import CommandResult
 from managers.state.commands import (
     Complete,
@@ -40,21 +39,22 @@ from managers.state.records.tasks import (
     required_nets,
 )
 from p2p.exchange.retention.shard_retention import SPARE_GB
+from ringrift_core.players.names import NET_SIMS
 from ringrift_core.selfplay.spool import PACK_S
 from ringrift_core.training.sample_reuse import spent_sample_budget
 from ringrift_core.units import GB
-from tests.sim.cluster.gpu_sharing import GpuSharing
-from tests.sim.cluster.machine_speeds import MATCH_SEARCH, UniformMachines, Workload, mean_sims
+from tests.sim.cluster.machine_speeds import MATCH_SEARCH, SMALL, UniformMachines, Workload, mean_sims
 from tests.sim.cluster.resources import DiskSpace, InternetLink
 from tests.sim.cluster.selfplay import SelfplayOutput
 from tests.sim.cluster.shards import Shard
-from tests.sim.cluster.training_runs import HELPER_BEGIN_S, TrainingPlan, claim_gpus, start_run, train
+from tests.sim.cluster.training_runs import HELPER_BEGIN_S, TrainingPlan, start_run, train
 from tests.support.builders.cluster_state import origin_from_name
 
 if TYPE_CHECKING:
     from tests.sim.cluster.simulator import ClusterSim, SimProposer
 
 SHARD_S = 30.0  # between two shards of an own node
+PART_S = 120.0  # between two updates of a gauntlet's speed
 PLENTY = 1000 * GB  # of memory
 
 
@@ -65,10 +65,9 @@ class JobAttempt:
     job: Job
     client: "SimProposer"
     began_t: float
-    gpu: int | None = None  # that it was granted
     stopped: bool = False
     run: TrainingPlan | None = None  # of a training
-    outcome: JobOutcome | None = None  # of matches on a GPU, whose duration depends on it
+    outcome: JobOutcome | None = None  # of matches, whose duration depends on it
     net: str = ""  # of selfplay, like the rest
     played_t: float = inf  # up to which its games have been played
     games_per_s: float = 0.0
@@ -76,7 +75,6 @@ class JobAttempt:
     gpu_s_per_game: float = 0.0
     positions_per_game: float = 0.0
     slots: float = 0.0
-    yielded_s: float = 0.0  # in which other jobs had its GPU
 
 
 @dataclass(slots=True, eq=False)
@@ -104,17 +102,12 @@ class FakeNode:
     training_gpu_s: float = 0.0  # for which its finished runs have kept a GPU busy
     owed_s: float = 0.0  # core-seconds that audits take from its selfplay
     played_s: dict[str, float] = field(default_factory=dict)  # core-seconds of selfplay, by configuration
-    grants: GpuAllocator = field(default_factory=lambda: GpuAllocator(lambda _devices: 1))
     _changed: dict[str, None] = field(default_factory=dict)  # jobs that it has yet to look up in the state
     _is_woken: bool = False
     _count_t: float = 0.0  # when it may count again
     _capacity: ReportedCapacity | None = None  # cached, like the next
     _report: NodeReport | None = None
     _counter: "SimProposer | None" = None
-    sharing: GpuSharing = field(init=False)
-
-    def __post_init__(self) -> None:
-        self.sharing = GpuSharing(self)
 
     @property
     def reachable(self) -> bool:
@@ -136,8 +129,6 @@ class FakeNode:
         self.is_audited = trust.is_guest_audited_later(
             self.sim.state, self.name, trust.TrustPolicy.from_settings(settings).trained_by
         )
-        self.grants = GpuAllocator(lambda count: jobs_per_gpu_max(self.cores, count, settings), lambda: self.sim.t)
-        self.grants.devices = lambda: tuple(map(Gpu, range(self.gpus)))
         join = Join(
             node=self.name, session=self.session, cores=self.cores, gpus=self.gpus, memory_bytes=self.memory_bytes,
             spot=self.is_guest, origin=NodeTrustOrigin.INVITED if self.is_guest else NodeTrustOrigin.OWN,
@@ -151,21 +142,22 @@ class FakeNode:
     def machine(self) -> ReportedCapacity:
         """What the dispatcher reads of its heartbeats."""
         if self._capacity is None:
-            taken = sum(job_memory_bytes(attempt.job, gpus=self.gpus > 0) for attempt in self.running.values())
+            taken = sum(
+                job_memory_bytes(attempt.job.task, on_gpu=attempt.job.gpus > 0) for attempt in self.running.values()
+            )
             self._capacity = ReportedCapacity(
                 memory_free_bytes=(self.memory_bytes or PLENTY) - taken,
                 gpus=self.gpus,
                 jobs=frozenset(self.running),
-                on_gpu=frozenset(name for name, attempt in self.running.items() if attempt.gpu is not None),
             )
         return self._capacity
 
     def report(self) -> NodeReport:
         """What the efficiency meter reads of its heartbeats."""
         if self._report is None:
-            jobs, share = [], self.sharing.selfplay_share
+            jobs = []
             for name, attempt in self.running.items():
-                gauge = ProgressMetrics(per_s=share * attempt.games_per_s * self.disk[attempt.job.game].finishing)
+                gauge = ProgressMetrics(per_s=attempt.games_per_s * self.disk[attempt.job.game].finishing)
                 jobs.append(ReportedRunningJob(job=name, fence=attempt.job.fence, word=JobProgress(gauge=gauge)))
             self._report = NodeReport(session=self.session, versions=OWN_VERSIONS, jobs=tuple(jobs))
         return self._report
@@ -234,8 +226,7 @@ class FakeNode:
     def _prepare(self, job: Job) -> None:
         """Fetch the inputs of a job, then start it."""
         sim, client = self.sim, self._client(f"jobs/{job.id}/{job.fence}")
-        gpus = self.grants.try_allocate(job.id, job.process_kind) if uses_gpu(job.task) else ()
-        attempt = self.running[job.id] = JobAttempt(job, client, sim.t, gpus[0].index if gpus else None)
+        attempt = self.running[job.id] = JobAttempt(job, client, sim.t)
         self._capacity = self._report = None
         ready_t = max((sim.nets.fetch(self, job.game, net) for net in required_nets(job.task)), default=sim.t)
         if job.kind == "training":
@@ -258,8 +249,8 @@ class FakeNode:
         if attempt.run:
             self._advance(attempt, train(self, attempt))
         elif job.kind == "helper":
-            claim_gpus(self, attempt, job.task.training, is_ddp=job.task.engine == "ddp")
-        elif job.kind != "selfplay" and self.machines.model:
+            pass  # its run counts its steps
+        elif job.kind != "selfplay" and self.sim.plan.machines.model:
             self._advance(attempt, self._play_matches(attempt))
         elif job.kind != "selfplay":
             seconds = self.machines.job_s(job.task, rng)
@@ -268,25 +259,42 @@ class FakeNode:
             self._later(attempt, seconds, lambda: self._done(attempt))
 
     def _play_matches(self, attempt: JobAttempt) -> Iterator[float]:
-        """A gauntlet or a shadow tournament on a GPU; yields the seconds that pass."""
+        """A match on one core of a cluster with GPUs; yields the seconds that pass."""
         task = attempt.job.task
         work = Workload(task.game, self.sim.world.net_size(required_nets(task)[0]), MATCH_SEARCH)
         attempt.outcome = self._outcome(attempt.job)
+
+        def match_s(games: int, sims: int = NET_SIMS) -> float:
+            return games / SMALL.games_per_s(sims, work)
+
         yield self.machines.start_s
         if isinstance(task, RatingTask):
             # A stranger's game has fewer simulations, and took about half the time in measurements.
             results = (attempt.outcome.vs_strangers, *attempt.outcome.baseline_strangers.values())
             stranger_games = sum(result.games for result in results if result)
-            yield from self.sharing.play_match(attempt, attempt.outcome.games + stranger_games // 2, work)
+            yield match_s(attempt.outcome.games + stranger_games // 2)
             return
         if isinstance(task, CanaryTask):
-            yield from self.sharing.play_match(attempt, task.games * len(task.opponents), work)
+            yield match_s(task.games * len(task.opponents))
             return
         if task.champion is not None:
-            yield from self.sharing.play_match(attempt, task.form.qualify_games, work, task.form.sims)
+            yield match_s(task.form.qualify_games, task.form.sims)
             self._qualified(attempt)
         games = sum(matchup.games for matchup in attempt.outcome.rows)
-        yield from self.sharing.play_match(attempt, games, work, task.form.sims)
+        left_s = match_s(games, task.form.sims)
+        while left_s > 0:
+            speed = 1 + self._count_part_cores()
+            yield min(PART_S, left_s / speed)
+            left_s -= PART_S * speed
+
+    def _count_part_cores(self) -> float:
+        """The idle cores of this node that would play parts of each of its gauntlets; other nodes' are left out."""
+        member = self.sim.state.members.get(self.name)
+        if member is None or not self.gpus:
+            return 0.0
+        kinds = [attempt.job.kind for attempt in self.running.values() if not attempt.job.gpus]
+        idle_cores = self.cores - SelfplayScheduler(self.sim.settings).reserved_cores(member) - len(kinds)
+        return min(self.sim.settings.evaluation.split_max, max(0, idle_cores) / kinds.count("gauntlet"))
 
     def _advance(self, attempt: JobAttempt, phases: Iterator[float]) -> None:
         if (seconds := next(phases, None)) is None:
@@ -301,14 +309,13 @@ class FakeNode:
         """It does not run any more; what became of it may still have to be told."""
         if attempt.stopped:
             return
-        self.sharing.release(attempt)
+        self._play()
         attempt.stopped = True
-        self.grants.release(attempt.job.id)
         if attempt.run:
             self.volume.remove(attempt.run.folder_bytes)
-        game, lasted_s = attempt.job.game, self.sim.t - attempt.began_t - attempt.yielded_s
+        game, lasted_s = attempt.job.game, self.sim.t - attempt.began_t
         if attempt.job.kind == "selfplay":
-            self.played_s[game] = self.played_s.get(game, 0.0) + lasted_s * attempt.job.cores
+            self.played_s[game] = self.played_s.get(game, 0.0) + lasted_s * self._count_cores(attempt.job)
 
     def _forget(self, attempt: JobAttempt) -> None:
         self._end(attempt)
@@ -383,7 +390,7 @@ class FakeNode:
     def plays(self, game: str) -> list[JobAttempt]:
         """Its selfplay of a configuration by nets."""
         playing = (attempt for attempt in self.running.values() if attempt.net and attempt.job.game == game)
-        return [attempt for attempt in playing if uses_gpu(attempt.job.task)]
+        return [attempt for attempt in playing if uses_net(attempt.job.task)]
 
     def switch_net(self, game: str, net: str) -> None:
         """The next net has arrived."""
@@ -411,38 +418,32 @@ class FakeNode:
         self._write_shards()
         self._count()
 
+    def _count_cores(self, job: Job) -> float:
+        """The speeds of machines are given per core, so a GPU stands for its part of the cores."""
+        return self.cores / self.gpus if job.gpus else 1
+
     def _set_net(self, attempt: JobAttempt, net: str) -> None:
-        task, cores = attempt.job.task, attempt.job.cores
+        task, cores = attempt.job.task, self._count_cores(attempt.job)
         sims = mean_sims(task)
         work = Workload(task.game, self.sim.world.net_size(net), task.search_version)
         per_core = self.machines.games_per_s(sims, work)
         attempt.net, attempt.games_per_s, self._report = net, cores * per_core, None
         attempt.rows_per_game = self.machines.rows_per_game(task)
-        attempt.slots = cores * self.machines.games_in_play(sims, work) if uses_gpu(task) else 0.0
-        attempt.gpu_s_per_game = self.machines.gpu_s_per_game(sims, work) if uses_gpu(task) else 0.0
+        attempt.slots = cores * self.machines.games_in_play(sims, work) if uses_net(task) else 0.0
+        attempt.gpu_s_per_game = self.machines.gpu_s_per_game(sims, work) if uses_net(task) else 0.0
         attempt.positions_per_game = work.positions_per_game(sims)
         self.disk[task.game].sims = sims
 
-    def catch_up(self) -> None:
-        """Selfplay's share of the GPUs is about to change."""
-        self._play()
-        self._report = None
-
     def _play(self) -> None:
         """Let its selfplay catch up with the present."""
-        t, sums, gpu_share = self.sim.t, {}, self.sharing.selfplay_share
+        t, sums = self.sim.t, {}
         for attempt in self.running.values():
             if attempt.played_t < t and not attempt.stopped:
-                job, elapsed_s = attempt.job, t - attempt.played_t
-                share = gpu_share if uses_gpu(job.task) else 1.0
-                core_s, attempt.played_t = share * elapsed_s * job.cores, t
-                attempt.yielded_s += (1 - share) * elapsed_s
-                if not share:
-                    self.disk[job.game].played_t = t  # a paused process keeps its games
-                    continue
-                audit_s = min(self.owed_s, core_s / 2)
+                job, cores = attempt.job, self._count_cores(attempt.job)
+                core_s, attempt.played_t = (t - attempt.played_t) * cores, t
+                audit_s = 0.0 if job.gpus else min(self.owed_s, core_s / 2)
                 self.owed_s -= audit_s
-                work = (core_s - audit_s) / job.cores * attempt.games_per_s
+                work = (core_s - audit_s) / cores * attempt.games_per_s
                 self.selfplay_gpu_s += work * attempt.gpu_s_per_game
                 self.selfplay_positions += work * attempt.positions_per_game
                 total = sums.setdefault(job.task.game, [0.0, 0.0, 0.0, 0.0])

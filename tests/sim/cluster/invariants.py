@@ -106,20 +106,21 @@ class InvariantChecker:
             if job.kind == "helper":
                 run = state.jobs.active[job.task.run]
                 assert run.node not in {None, job.node}, f"{job.id} has no run on another node"
-        self.cores_max = max(self.cores_max, sum(member.cores for member in state.members.values()))
+        self.cores_max = max(self.cores_max, sum(member.cores + member.gpus for member in state.members.values()))
         bound = 2 * self.cores_max + 4 * len(self.settings.games)
         assert len(state.jobs.active) <= bound, f"{len(state.jobs.active)} jobs wait or run, {bound} would be many"
 
     def _cores(self, state: ClusterState, node: str) -> None:
         scheduler, member = SelfplayScheduler(self.settings), state.members[node]
         mine = state.jobs.on(member.node)
-        taken = {job.id: min(job.cores, member.cores) for job in mine}
+        taken = {job.id: min(job.cores, member.cores) for job in mine if not job.gpus}
+        assert sum(job.gpus for job in mine) <= member.gpus, f"{member.node} shares a GPU"
         assert sum(taken.values()) <= member.cores, f"{member.node} has {member.cores} cores: {taken}"
-        needed = sum(job_memory_bytes(job, gpus=member.gpus > 0) for job in mine)
+        needed = sum(job_memory_bytes(job.task, on_gpu=job.gpus > 0) for job in mine)
         assert needed <= (member.memory_bytes or needed), f"{member.node} has too little memory for {list(taken)}"
         others_max = member.cores - scheduler.reserved_cores(member)
         for kinds in ({"training"}, {"gauntlet", "part"}):  # each leaves selfplay its share, not both together
-            others = [job for job in mine if job.kind in kinds]
+            others = [job for job in mine if job.kind in kinds and not job.gpus]
             assert len(others) <= 1 or sum(taken[job.id] for job in others) <= others_max, (
                 f"selfplay lost its share of {member.node}: {taken}"
             )

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from math import exp
 
-UNFINISHED_S = 3600.0  # for which the games of an ended job wait for the next one
+from ringrift_core.selfplay.unfinished_games import AGE_MAX_S
 
 
 @dataclass(slots=True)
@@ -29,7 +29,7 @@ class SelfplayOutput:
 
         Returns whether `finishing` has changed.
         """
-        if t - self.played_t > UNFINISHED_S:
+        if t - self.played_t > AGE_MAX_S:
             self.in_play = self.in_play_s = 0.0
         total, total_s, half = self.in_play + work, self.in_play_s + machine_s, slots / 2
         self.in_play = half + (self.in_play - half) * exp(-work / half) if slots else 0.0

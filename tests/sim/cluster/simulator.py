@@ -150,6 +150,8 @@ class ClusterSim(Timeline):
         """Wake the deciders, and the nodes that a command concerns."""
         if result.accepted and not self.plan.round_s:
             self.control.wake(result)
+        elif any(change.what is TransitionKind.JOB_SUCCEEDED for change in result.transitions):
+            self.control.refill()
         for change in result.transitions:
             if change.job is not None and change.node in self.nodes:
                 self.nodes[change.node].wake(change.job)
@@ -316,6 +318,11 @@ class SimLeader:
         for name in names:
             if self._due.get(name, 0.0) > self._sim.t + wake_s and name not in self._sim.plan.polled_s:
                 self._look_by(name, self._life, float(self._sim.rng.uniform(0.05, wake_s)))
+
+    def refill(self) -> None:
+        """A job has ended between two rounds. A real leader gives its GPU or core the next job at once."""
+        self._look_by("QUEUE_POPULATOR", self._life, FOLLOW_UP_S)
+        self._look_by("DISPATCHER", self._life, 2 * FOLLOW_UP_S)
 
     def _look_by(self, name: str, life: int, delay_s: float) -> None:
         due = self._due[name] = self._sim.t + delay_s

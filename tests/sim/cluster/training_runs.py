@@ -5,7 +5,6 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from managers.deciders.learning.traffic_budgets import helper_traffic_bytes
-from managers.deciders.scheduling.ddp_groups import gpus_used_for_batch
 from managers.state.commands import Fail, ReportSoloTrainingTime
 from managers.state.records.jobs import Job, JobEndCause, JobStatus, SoloTrainingTime, assigned_helpers
 from managers.state.records.tasks import TrainingTask
@@ -48,21 +47,15 @@ def train(node: "FakeNode", attempt: "JobAttempt") -> Iterator[float]:
     """Make a run; yields the seconds that pass."""
     sim, task, began_t = node.sim, attempt.job.task, node.sim.t
     yield node.machines.job_s(task, sim.rng)
-    claim_gpus(node, attempt, task)
-    if alone_s := _steps_s(node, task, attempt.run.size):
+    if alone_s := _steps_s(node, attempt.job, attempt.run.size):
         yield from _make_steps(node, attempt, SoloTrainingTime(size=attempt.run.size, alone_s=alone_s))
-    node.training_gpu_s += alone_s * gpus_used_for_batch(node, task.batch)
+    node.training_gpu_s += alone_s * attempt.job.gpus
     sim.nets.copy_run(node, attempt.run.folder_bytes // RUN_FILES, sim.t - began_t)
 
 
-def claim_gpus(node: "FakeNode", attempt: "JobAttempt", task: TrainingTask, *, is_ddp: bool = False) -> None:
-    """A job begins to make steps."""
-    node.sharing.start_steps(attempt, gpus_used_for_batch(node, task.batch), is_ddp=is_ddp)
-
-
-def _steps_s(node: "FakeNode", task: TrainingTask, size: str) -> float:
-    samples = task.batch / max(1, gpus_used_for_batch(node, task.batch))
-    return task.steps * node.machines.step_s(Workload(task.game, size), samples)
+def _steps_s(node: "FakeNode", job: Job, size: str) -> float:
+    samples = job.task.batch / max(1, job.gpus)
+    return job.task.steps * node.machines.step_s(Workload(job.game, size), samples)
 
 
 def _make_steps(node: "FakeNode", attempt: "JobAttempt", pace: SoloTrainingTime) -> Iterator[float]:
@@ -79,11 +72,10 @@ def _make_steps(node: "FakeNode", attempt: "JobAttempt", pace: SoloTrainingTime)
                 helpers[helper.task.engine].append(sim.nodes[helper.node])
         if helpers["ddp"] != ddp_group:
             ddp_group = helpers["ddp"]
-            claim_gpus(node, attempt, job.task, is_ddp=bool(ddp_group))
             yield RESTART_S
         diloco_speed = _diloco_speed(node, job.task, pace, len(helpers["diloco"]))
-        ddp_speed = _ddp_speed([node, *ddp_group], job.task, pace)
-        speed = node.sharing.training_speed(attempt) * diloco_speed * ddp_speed
+        ddp_speed = _ddp_speed([node, *ddp_group], job, pace)
+        speed = diloco_speed * ddp_speed
         done_s = min(left_s, ROUND_S * sim.plan.coarseness * speed)
         yield done_s / speed
         left_s -= done_s
@@ -96,12 +88,12 @@ def _make_steps(node: "FakeNode", attempt: "JobAttempt", pace: SoloTrainingTime)
             channel.carried["helpers"] += helper_traffic_bytes(WEIGHT_BYTES * count_parameters(job.game, pace.size)) / 2
 
 
-def _ddp_speed(group: list["FakeNode"], task: TrainingTask, pace: SoloTrainingTime) -> float:
+def _ddp_speed(group: list["FakeNode"], job: Job, pace: SoloTrainingTime) -> float:
     """Relative to the first machine alone. A step waits for the slowest rank, and then for a ring all-reduce."""
-    host, machines = group[0], len(group)
+    host, machines, task = group[0], len(group), job.task
     if machines == 1:
         return 1.0
-    samples = task.batch / machines / max(1, gpus_used_for_batch(host, task.batch))
+    samples = task.batch / machines / max(1, job.gpus)
     compute_s = max(node.machines.step_s(Workload(task.game, pace.size), samples) for node in group)
     chunk_s = WEIGHT_BYTES * count_parameters(task.game, pace.size) / machines / (host.sim.plan.lan_mbit * MBIT)
     return pace.alone_s / task.steps / (compute_s + 2 * (machines - 1) * (chunk_s + LAN_LATENCY_S))

@@ -173,22 +173,24 @@ class StateBuilder:
         count = SelfplayCount(games=games, rows=rows, evaluations=10 * rows, newest_at=newest_at)
         return self.do(asked.ReportSelfplayCount(game=game, node=self.node, count=count))
 
-    def enqueue(self, task: Task, priority: int = 50, cores: int = 1, attempts_max: int = 3) -> str:
+    def enqueue(self, task: Task, priority: int = 50, cores: int = 1, attempts_max: int = 3, gpus: int = 0) -> str:
         """A new job."""
-        name = self.do(asked.Enqueue(task=task, priority=priority, cores=cores, attempts_max=attempts_max)).job
+        name = self.do(
+            asked.Enqueue(task=task, priority=priority, cores=cores, attempts_max=attempts_max, gpus=gpus)
+        ).job
         assert name is not None
         return name
 
-    def lease(self, job: str, node: str | None = None) -> int:
+    def lease(self, job: str, node: str | None = None, gpus: int = 0) -> int:
         """A job assigned to a node, which joins if it is not a member; the fence."""
         node = node or self.node
         if node not in self.state.members:
             self.join(node)
-        return self.do(asked.Assign(job=job, node=node, session=self.state.members[node].session)).seq
+        return self.do(asked.Assign(job=job, node=node, session=self.state.members[node].session, gpus=gpus)).seq
 
-    def start_job(self, job: str, node: str | None = None) -> int:
+    def start_job(self, job: str, node: str | None = None, gpus: int = 0) -> int:
         """A job that a node has leased and started; the fence."""
-        fence = self.lease(job, node)
+        fence = self.lease(job, node, gpus)
         self.do(asked.MarkJobStarted(job=job, fence=fence))
         return fence
 

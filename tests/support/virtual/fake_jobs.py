@@ -13,7 +13,6 @@ from datetime import UTC, datetime
 from functools import cache
 from itertools import count
 
-from managers.jobs.multiprocess_selfplay import PROCESS_SEPARATOR
 from managers.jobs.reports import ReportQueue
 from managers.state.ports import ExitCause, JobExit, JobUsage
 from ringrift_core.errors import StorageError
@@ -140,7 +139,7 @@ class FakeJob:
         self._clock = JumpProofClock()
         self._worked_at = time.monotonic()
         self._spec = SPEC_ADAPTER.validate_json(request.spec)
-        active = node.jobs.running.get(request.name.partition(PROCESS_SEPARATOR)[0])
+        active = node.jobs.running.get(request.name)
         self._task = active and active.job.task  # None for work that a node does on its own
         self._lies = jobs.lies[node.name]
         self._record = StartedJob(request.name, node.name)

@@ -55,7 +55,6 @@ class RentedNight:
         self.folder = cluster.folder / OWNER
         cluster.jobs.follow_curve(curve)
         cluster.jobs.pace = PACE
-        cluster.patch.setattr("managers.jobs.gpu.selfplay_pool.TURN_S", PACE.shard_s)
         cluster.scheduler.timer_slack_s = TICK_S
         cluster.patch.setattr("p2p.cli.commands.loop.run_foreground_node", self._start_owner)
         cluster.patch.setattr("p2p.rental.sleep_inhibitor.inhibit_sleep", lambda _: nullcontext(""))

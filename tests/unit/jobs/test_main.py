@@ -19,7 +19,6 @@ from ringrift_core.jobs import (
     verification,
 )
 from ringrift_core.jobs.ddp import helper, host
-from ringrift_core.jobs.runtime.gpu_priority import GpuYieldThrottle
 from ringrift_core.jobs.runtime.lifecycle import JobControl
 from ringrift_core.kernel_cache import KernelSet
 
@@ -87,24 +86,24 @@ def start_job(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("fields", "runner", "callback"),
+    ("fields", "runner"),
     [
-        (SELFPLAY, "run_selfplay", JobControl),
-        (GAUNTLET, "run_gauntlet", GpuYieldThrottle),
-        (PART, "run_gauntlet_part", GpuYieldThrottle),
-        (EVIDENCE, "verify_guest_gauntlet", JobControl),
-        (CANARY, "run_canary_matches", GpuYieldThrottle),
-        (RATING, "run_rating", GpuYieldThrottle),
-        (TRIAL, "run_trial", JobControl),
-        (TRAINING, "run_training", JobControl),
-        ({**TRAINING, "helps": "rounds"}, "run_diloco_helper", JobControl),
-        (HOST, "DdpHostSupervisor", JobControl),
-        (HELPER, "DdpHelperSupervisor", JobControl),
+        (SELFPLAY, "run_selfplay"),
+        (GAUNTLET, "run_gauntlet"),
+        (PART, "run_gauntlet_part"),
+        (EVIDENCE, "verify_guest_gauntlet"),
+        (CANARY, "run_canary_matches"),
+        (RATING, "run_rating"),
+        (TRIAL, "run_trial"),
+        (TRAINING, "run_training"),
+        ({**TRAINING, "helps": "rounds"}, "run_diloco_helper"),
+        (HOST, "DdpHostSupervisor"),
+        (HELPER, "DdpHelperSupervisor"),
     ],
 )
-def test_each_kind_of_spec_reaches_its_runner(start_job, fields, runner, callback):
+def test_each_kind_of_spec_reaches_its_runner(start_job, fields, runner):
     job = start_job(fields)
-    assert (job.runner, type(job.stopped)) == (runner, callback)
+    assert (job.runner, type(job.stopped)) == (runner, JobControl)
     assert job.has_low_priority
 
 

@@ -3,17 +3,15 @@
 import json
 from contextlib import nullcontext
 from dataclasses import fields
-from itertools import islice, repeat
+from itertools import repeat
 from types import SimpleNamespace
 
 import pytest
 import torch
 
-from ringrift_core.config.environment import GPU_LEASES
 from ringrift_core.errors import DivergedError, StorageError
 from ringrift_core.jobs import training
 from ringrift_core.jobs.ddp import step_rate
-from ringrift_core.jobs.runtime import gpu_priority
 from ringrift_core.nn.autotune.speed_measurement import TunedSettings
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.storage import TEMP_PREFIX
@@ -253,16 +251,3 @@ def test_a_candidate_is_registered_and_only_a_large_one_is_rounded(machine, monk
     torch.nn.init.constant_(session.trainer.average.win.weight, 1025)
     session.train_to_end(lambda: False)
     assert [weight.max() for weight in registered] == [1024 if is_rounded else 1025]
-
-
-@pytest.mark.parametrize(("busy_percent", "is_paused"), [(45, False), (100, True)])
-def test_a_run_that_slows_down_pauses_selfplay_only_on_a_busy_gpu(machine, monkeypatch, busy_percent, is_paused):
-    monkeypatch.setenv(GPU_LEASES, str(machine.out.parent))
-    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "GPU-a")
-    monkeypatch.setattr(training.cuda_devices, "gpu_busy_percent", lambda _device: busy_percent)
-    for name in ("time", "monotonic", "perf_counter"):
-        monkeypatch.setattr(gpu_priority, name, machine.clock)
-    with machine.prepare().open_batches() as batches:
-        for step, _ in enumerate(islice(batches, 100)):
-            machine.clock.sleep(step * STEP_S)
-        assert gpu_priority.GpuPriorityLease().should_pause_slot(2) is is_paused

@@ -126,7 +126,9 @@ async def test_an_elected_node_has_measured_joined_and_claimed_before_its_start_
     seen = []
 
     async def hook():
-        seen.append((loop.node.is_leader, loop.node.machine.memory_bytes(), host.cluster.state.members["a"].cores))
+        seen.append(
+            (loop.node.is_leader, loop.node.machine.resources.memory_bytes, host.cluster.state.members["a"].cores)
+        )
 
     host.cluster.join()
     loop = host.build()
@@ -199,7 +201,7 @@ async def test_the_reports_of_a_job_reach_heartbeats_events_listeners_and_the_gp
     heard = []
     async with host.build() as loop:
         loop.node.report_listeners.append(lambda _job, report: heard.append(report["event"]))
-        host.cluster.lease(name)
+        host.cluster.lease(name, gpus=1)
         await asyncio.sleep(REACTION_S)
         (child,) = host.launcher.children
         child.emit({"event": "device", "device": "GPU-a"})
@@ -212,7 +214,7 @@ async def test_the_reports_of_a_job_reach_heartbeats_events_listeners_and_the_gp
         assert report.jobs[0].word.progress.startswith("won 8 of 10")
         assert report.jobs[0].word.gauge.share > 0
         assert [event["win_rate"] for event in host.events("EVALUATION_PROGRESS")] == [0.8]
-        assert host.gpu_use == type(host.gpu_use)({0: 1}, None, 2)
+        assert host.gpu_use == {0}
         assert host.cluster.state.members["a"].gpus == 1
         child.end(ExitCause.FAILED)
 

@@ -134,8 +134,8 @@ def test_a_machine_is_what_its_node_said_last():
         seen.heard(name, it, NOW)
     seen.heard("new", NodeReport(session=1, versions=OWN_VERSIONS), NOW)
     assert reported_capacities({node: it.report for node, it in seen.latest.items()}) == {
-        "a": ReportedCapacity(1, 2, jobs, frozenset({"j"})),
-        "old": ReportedCapacity(1, 0, jobs, frozenset()),  # a released node gives no GPU to any job
+        "a": ReportedCapacity(1, 2, jobs),
+        "old": ReportedCapacity(1, 0, jobs),  # a released node gives no GPU to any job
     }
 
 

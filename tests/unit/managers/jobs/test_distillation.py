@@ -93,7 +93,7 @@ def test_the_first_one_comes_at_once_and_others_a_day_later_after_another_champi
         order = node.child.order
         assert (order.kind, order.cores, order.folder.exists()) == ("training", 1, False)
         assert b'"size":"nano"' in order.spec
-        assert order.is_background
+        assert order.gpu is None
         cluster.add_champion(B)
         cluster.advance(DAY_S - 1)
         await node.look(succeed)
@@ -168,7 +168,7 @@ def test_its_task_is_a_training_from_nothing_without_a_gate(cluster: StateBuilde
 
 
 @threadless
-async def test_a_run_holds_its_role_gpu_and_folder_only_while_it_trains(tmp_path, cluster, caplog):
+async def test_a_run_holds_its_role_and_folder_only_while_it_trains(tmp_path, cluster, caplog):
     node = Trainer(tmp_path, cluster)
     node.manager.gpus.devices = lambda: (Gpu(0, "H100", "GPU-a"),)
     inputs = Inputs()
@@ -189,14 +189,13 @@ async def test_a_run_holds_its_role_gpu_and_folder_only_while_it_trains(tmp_path
 
     inputs.come.set()
     await settle()
-    node.child.emit({"event": "device", "device": "cpu"})
+    assert node.child.order.gpu is None
     node.manager.host.folder.net(SMALL).unlink()
     succeed(node.child)
     await settle()
     task.cancel()
-    assert "granted GPU-a but is running on CPU cores" in caplog.text
     assert "is not in the registry" in caplog.text
-    assert (node.manager.training_jobs, node.manager.gpus.get(name)) == ([], None)
+    assert node.manager.training_jobs == []
     cluster.join("b")
     cluster.do(TakeRole(role=DISTILLATION_LEADER, node="b", session=1, lease_s=100.0))
 

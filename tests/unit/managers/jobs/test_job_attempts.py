@@ -1,22 +1,21 @@
 """What the job manager does with one attempt: when it starts, stops, fails or returns to the queue."""
 
 import asyncio
+import json
 from contextlib import asynccontextmanager
 
 import pytest
 
 from managers.jobs import job_manager
-from managers.jobs.job_manager import parent_net_size
 from managers.machine.gpu_probe import Gpu
 from managers.state import commands
 from managers.state.ports import ExitCause, LaunchError, LaunchMemoryError
 from managers.state.records.jobs import SoloTrainingTime
 from managers.state.records.tasks import TrainingHelperTask
 from ringrift_core.errors import RulesError
-from tests.support.builders.cluster_state import A, B, StateBuilder, canary, selfplay, training
+from tests.support.builders.cluster_state import A, StateBuilder, canary, selfplay, training
 from tests.support.system.threadless_loop import settle, threadless
 from tests.unit.managers.jobs.test_job_manager import JobManagerHarness
-from tests.unit.managers.jobs.test_spec_builder import job_of
 
 RUN = training().model_copy(update={"size": "nano"})
 
@@ -30,16 +29,16 @@ class Node(JobManagerHarness):
         self.failures = []
         self.manager.failure_listeners.append(self._record_failure)
 
-    async def _record_failure(self, _job, process, reason):
-        self.failures.append((process, reason))
+    async def _record_failure(self, job, reason):
+        self.failures.append((job.id, reason))
 
     async def reconcile(self):
         self.manager.reconcile(self.cluster.state, self.group)
         await settle()
 
-    async def assign(self, task, cores=1):
+    async def assign(self, task, cores=1, gpus=0):
         name = self.cluster.enqueue(task, cores=cores)
-        self.cluster.lease(name)
+        self.cluster.lease(name, gpus=gpus)
         await self.reconcile()
         return name
 
@@ -67,20 +66,15 @@ async def running_node(root, **sections):
     [(LaunchError, "queued", None), (LaunchMemoryError, "queued", "out_of_memory"), (RulesError, "failed", None)],
 )
 @threadless
-async def test_a_failed_launch_stops_the_other_processes_and_is_retried_unless_the_job_is_invalid(
-    tmp_path, error, status, cause
-):
-    class OneProcessLauncher:
-        async def start(self, request):
-            if node.launcher.children:
-                raise error("refused")
-            return await node.launcher.start(request)
+async def test_a_failed_launch_is_retried_unless_the_job_is_invalid(tmp_path, error, status, cause):
+    class RefusingLauncher:
+        async def start(self, _request):
+            raise error("refused")
 
     async with running_node(tmp_path) as node:
-        node.manager.launcher = OneProcessLauncher()
-        job = node.job(await node.assign(selfplay(), cores=2))
+        node.manager.launcher = RefusingLauncher()
+        job = node.job(await node.assign(selfplay()))
         assert (job.status, job.cause, job.attempts) == (status, cause, 1)
-        assert node.child.stops == 1
         assert node.failures == [(job.id, "refused")]
 
 
@@ -169,48 +163,62 @@ async def test_a_helper_counts_as_started_once_ready_and_leaves_no_folder(tmp_pa
 
 
 @pytest.mark.parametrize(
-    ("machines", "gpus", "engine", "reason"),
+    ("machines", "engine", "reason"),
     [
-        (1, (), "diloco", "training.machines is 1 on this node"),
-        ("auto", (Gpu(0, "RTX", "GPU-a", trouble="lost"),), "diloco", "no GPU is available"),
-        ("auto", (), "ddp", "this node is not in training.trusted_network"),
+        (1, "diloco", "training.machines is 1 on this node"),
+        ("auto", "ddp", "this node is not in training.trusted_network"),
     ],
 )
 @threadless
-async def test_a_node_that_cannot_help_a_run_says_why(tmp_path, machines, gpus, engine, reason):
+async def test_a_node_that_cannot_help_a_run_says_why(tmp_path, machines, engine, reason):
     async with running_node(tmp_path, training={"machines": machines}) as node:
-        node.manager.gpus.devices = lambda: gpus
         name = await node.assign_helper(engine)
         assert node.failures == [(name, reason)]
 
 
 @threadless
-async def test_a_killed_canary_frees_its_gpu_at_once_and_is_requeued_after_the_backoff(tmp_path):
+async def test_a_killed_canary_on_a_core_is_requeued_after_the_backoff(tmp_path):
     async with running_node(tmp_path, jobs={"backoff_seconds": 20}) as node:
         node.manager.gpus.devices = lambda: (Gpu(0, "RTX", "GPU-a"),)
         node.cluster.force_promote(A)
         name = await node.assign(canary(A))
-        assert node.manager.running[name].gpus == (0,)
+        assert node.manager.running[name].gpus == ()
         node.child.end(ExitCause.KILLED, "killed")
         await asyncio.sleep(19)
-        assert (node.job(name).status, node.manager.gpus.get(name)) == ("running", None)
+        assert node.job(name).status == "running"
         assert node.failures == [(name, "killed")]
         await asyncio.sleep(2)
         assert node.job(name).status == "queued"
 
 
 @threadless
-async def test_selfplay_with_a_game_limit_keeps_its_gpu_and_frees_it_if_the_launch_fails(tmp_path):
-    task = selfplay(model=A).model_copy(update={"games": 8})
+async def test_a_job_frees_its_gpu_if_the_launch_fails_and_selfplay_gets_its_part_of_the_cores(tmp_path):
+    async with running_node(tmp_path, node={"cores": 8}) as node:
+        node.manager.gpus.devices = lambda: (Gpu(0, "RTX", "GPU-a"), Gpu(1, "RTX", "GPU-b"))
+        node.launcher.full = True
+        await node.assign(selfplay(model=A), gpus=1)
+        node.launcher.full = False
+        await node.assign(selfplay(model=A), gpus=1)
+        assert node.child.order.gpu == "GPU-a"
+        assert json.loads(node.child.order.spec)["threads"] == 4
+
+
+@pytest.mark.parametrize("is_freed", [True, False])
+@threadless
+async def test_a_run_starts_only_when_the_previous_job_of_its_gpu_has_ended(tmp_path, is_freed):
     async with running_node(tmp_path) as node:
         node.manager.gpus.devices = lambda: (Gpu(0, "RTX", "GPU-a"),)
-        node.launcher.full = True
-        await node.assign(task)
-        node.launcher.full = False
-        name = await node.assign(task)
-        assert node.child.order.gpu == "GPU-a"
-        assert node.child.order.gpu_leases.is_dir()
-        assert not node.manager.gpus.get(name).preemptible
+        playing = await node.assign(selfplay(model=A), gpus=1)
+        run = await node.assign(RUN, gpus=1)
+        await asyncio.sleep(10)
+        assert len(node.launcher.children) == 1
+
+        if is_freed:
+            node.cluster.do(commands.Cancel(job=playing, reason=""))
+            await node.reconcile()
+        await asyncio.sleep(60)
+        assert node.job(run).status == ("running" if is_freed else "queued")
+        assert (node.child.name, node.child.order.gpu) == (run if is_freed else playing, "GPU-a")
 
 
 @threadless
@@ -228,10 +236,3 @@ async def test_cleanup_spares_the_folders_of_live_local_and_recently_ended_jobs(
 
         assert node.manager.cleanup_completed_jobs(node.cluster.state) == ("forgotten", older)
         assert {path.name for path in folder.iterdir()} == {stopping, queued, newer, "own-1"}
-
-
-def test_only_a_run_from_a_known_net_has_a_parent_size():
-    cluster = StateBuilder()
-    cluster.train_net(A)
-    tasks = (training(parent=A), training(parent=B), training(), selfplay(model=A))
-    assert [parent_net_size(job_of(task), cluster.state) for task in tasks] == ["nano", None, None, None]

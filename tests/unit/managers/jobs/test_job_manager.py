@@ -151,7 +151,7 @@ class JobManagerHarness:
             self.launcher,
             lambda client: Proposer(self.consensus, f"{name}/1/{client}", lambda: cluster.now),
             lambda _, report: self.reports.append(report),
-            grants or GpuAllocator(lambda _devices: 1),
+            grants or GpuAllocator(),
         )
         self.inputs = inputs or NoOpInputFetcher()
         self.machine = SimpleNamespace(unschedulable=None)
@@ -283,7 +283,9 @@ def test_a_net_that_does_not_compute_on_the_granted_gpu_is_found(
     cluster.add_champion(A)
     node = JobManagerHarness(tmp_path, cluster)
     node.manager.gpus.devices = lambda: (Gpu(0, "H100", "GPU-a"),)
-    name, other = (assigned(cluster, cluster.enqueue(selfplay(model=model))) for model in (A, "heuristic"))
+    name = cluster.enqueue(selfplay(model=A))
+    cluster.start_job(name, gpus=1)
+    other = assigned(cluster, cluster.enqueue(selfplay()))
 
     async def main(group: asyncio.TaskGroup) -> None:
         await node.started(group, 2)
@@ -293,9 +295,10 @@ def test_a_net_that_does_not_compute_on_the_granted_gpu_is_found(
         running = node.manager.running[name]
         await until(lambda: running.device == device)
         assert running.gpu == 0
-        assert ("is running on CPU cores" in node.manager.device_mismatch) == found
+        await until(lambda: node.job(name).status == ("queued" if found else "running"))
+        assert ("install a CUDA build" in node.manager.device_mismatch) == found
         assert ("is running on CPU cores" in caplog.text) == found
-        for it in node.launcher.children:
+        for it in (running.child for running in node.manager.running.values()):
             it.end(ExitCause.FAILED, "it broke")
 
     run(main)
@@ -462,7 +465,7 @@ def test_a_first_run_and_one_on_gpus_may_have_more_threads_than_cores(
     tmp_path: Path, cluster: StateBuilder, parent, gpus, threads
 ):
     task = training(parent=parent).model_copy(update={"size": None if parent else "nano", "batch": 2048})
-    assigned(cluster, cluster.enqueue(task, cores=2))
+    cluster.lease(cluster.enqueue(task, cores=2), gpus=gpus)
     node = JobManagerHarness(tmp_path, cluster, training={"bootstrap_threads": 9})
     node.manager.gpus.devices = lambda: tuple(Gpu(it, "H100", f"GPU-{it}") for it in range(gpus))
 

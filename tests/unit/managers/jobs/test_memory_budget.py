@@ -43,8 +43,11 @@ def test_through_slurm_the_memory_of_this_machine_does_not_matter(monkeypatch):
 
 @pytest.mark.parametrize(
     ("host_gib", "gpus", "limit", "allowed_gib", "planned_gib"),
-    [(35, 1, "auto", 32, 24), (37, 2, "auto", 16, 12), (35, 1, 8, 8, 6), (4, 1, "auto", 4, GPU_SELFPLAY_BYTES / GIB)],
+    [(64, 1, "auto", 32, 24), (64, 2, "auto", 16, 12), (35, 1, 8, 8, 6), (4, 1, "auto", 4, GPU_SELFPLAY_BYTES / GIB)],
 )
-def test_the_selfplay_of_a_gpu_gets_its_part_of_what_training_leaves(host_gib, gpus, limit, allowed_gib, planned_gib):
-    budget = gpu_selfplay_budget(host_gib * GIB, gpus, build_settings(jobs={"memory_gb_max": {"selfplay": limit}}))
+def test_the_selfplay_of_a_gpu_gets_half_of_its_part_of_the_memory(
+    monkeypatch, host_gib, gpus, limit, allowed_gib, planned_gib
+):
+    monkeypatch.setattr(under_test, "usable_memory", lambda: UsableMemory(host_gib * GIB, host_gib * GIB))
+    budget = gpu_selfplay_budget(gpus, build_settings(jobs={"memory_gb_max": {"selfplay": limit}}))
     assert (budget.bytes_max, budget.planned_bytes) == (allowed_gib * GIB, planned_gib * GIB)

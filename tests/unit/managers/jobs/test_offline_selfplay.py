@@ -106,14 +106,14 @@ def test_its_net_computes_on_the_gpu_of_the_job_before_it(tmp_path: Path, cluste
     cluster.add_champion(A)
     node = Alone(tmp_path, cluster)
     node.manager.gpus.devices = lambda: (Gpu(0, "H100", "GPU-a"),)
-    assigned(cluster, cluster.enqueue(selfplay(model=A)))
+    cluster.start_job(cluster.enqueue(selfplay(model=A)), gpus=1)
 
     async def main(group: asyncio.TaskGroup) -> None:
         own = await begun(node, group)
         assert own.order.gpu == "GPU-a"
-        assert node.manager.gpus.try_allocate("another", "selfplay") == ()
+        assert node.manager.gpus.try_allocate("another") == ()
         await over(node)
-        assert node.manager.gpus.try_allocate("another", "selfplay")
+        assert node.manager.gpus.try_allocate("another")
 
     run(main)
 
@@ -285,4 +285,4 @@ async def test_a_failed_launch_frees_its_gpu_and_a_stuck_process_does_not_block_
         node.child.emit({"event": "device", "device": "cpu"})
         await node.own.close()
     assert "granted GPU-a but is running on CPU cores" in caplog.text
-    assert node.manager.gpus.get(node.child.name) is None
+    assert node.manager.gpus.granted_gpus(node.child.name) == ()

@@ -151,7 +151,6 @@ def test_a_canary_takes_equally_long_for_each_opponent():
     ("kind", "report", "text"),
     [
         ("selfplay", {"games": True}, ""),
-        ("selfplay", {"games": 3, "paused": True}, "3 games; paused while its GPU is training"),
         ("training", {"step": 3, "steps": 9, "total": 1.5}, "step 3 of 9, loss 1.500"),
         ("training", {"step": 3}, ""),
         ("training", {"steps": 9}, ""),

@@ -207,7 +207,7 @@ def test_the_compute_mode_is_read():
     unreported = FakeGpu(errors={"nvmlDeviceGetComputeMode": pynvml.NVML_ERROR_INVALID_ARGUMENT})
     nvml = FakeNvml(*(FakeGpu(compute_mode=mode) for mode in modes), unreported)
     devices = GpuProbe(lambda: 0.0, nvml=nvml).look().devices
-    assert [(gpu.exclusive, bool(gpu.trouble)) for gpu in devices] == [(True, False), (False, True), (False, False)]
+    assert [bool(gpu.trouble) for gpu in devices] == [False, True, False]
 
 
 def test_a_library_that_lost_its_driver_is_started_anew_and_no_card_is_blamed(tmp_path):

@@ -11,7 +11,6 @@ from managers.machine.gpu_problems import (
     FORGET_S,
     PERIOD_S,
     GpuInventory,
-    GpuJobAllocation,
     GpuProblemDetector,
     describe_idle_gpus,
 )
@@ -131,39 +130,28 @@ def test_a_broken_gpu_is_named():
 
 
 @pytest.mark.parametrize(
-    ("busy", "use", "words"),
+    ("busy", "in_use", "is_named"),
     [
-        (
-            12.0,
-            GpuJobAllocation({0: 1}, slots=1, cores=16),
-            "with 1 job; let selfplay use all cores: set jobs.gpu_slots_per_device to auto",
-        ),
-        (
-            12.0,
-            GpuJobAllocation({0: 16}, cores=16),
-            "with 16 jobs; use a larger net (`ringrift net new`), or find",
-        ),
-        (40.0, GpuJobAllocation({0: 1}, slots=1, cores=16), ""),
-        (0.0, GpuJobAllocation({}, slots=1, cores=16), ""),  # no job has computed there
-        (None, GpuJobAllocation({0: 1}, slots=1, cores=16), ""),  # its driver does not report the load
+        (12.0, {0}, True),
+        (40.0, {0}, False),
+        (0.0, set(), False),  # no job has computed there
+        (None, {0}, False),  # its driver does not report the load
     ],
 )
-def test_a_gpu_that_idles_although_it_has_jobs_is_named_after_minutes(
-    busy: float | None, use: GpuJobAllocation, words: str
-):
+def test_a_gpu_that_idles_although_it_has_a_job_is_named_after_minutes(busy, in_use, is_named):
     clock, found = Clock(), list[str]()
     lacks, gpus = GpuProblemDetector(monotonic=clock), GpuSnapshot((Gpu(0, "H100", "GPU-a", busy_percent=busy),))
     for _ in range(11):
         assert found == []
-        found = [it.summary for it in lacks.find_conditions(gpus, use)]
+        found = [it.summary for it in lacks.find_conditions(gpus, in_use)]
         clock.now += PERIOD_S / 10
-    assert bool(found) is bool(words)
-    assert not words or f"GPU 0 was busy for only 12 % of the last 5 minutes {words}" in found[0]
+    assert bool(found) is is_named
+    assert not is_named or "GPU 0 was busy for only 12 % of the last 5 minutes; use a larger net" in found[0]
 
 
 def test_idle_gpus_are_one_line():
-    text = describe_idle_gpus({0: 12.4, 3: 20.0}, GpuJobAllocation({0: 1, 3: 1}, slots=1, cores=16), 4)
-    assert text.startswith("2 GPUs were busy for only 12 to 20 % of the last 5 minutes with 1 job each; let selfplay")
+    text = describe_idle_gpus({0: 12.4, 3: 20.0})
+    assert text.startswith("2 GPUs were busy for only 12 to 20 % of the last 5 minutes; use a larger net")
 
 
 def test_each_broken_gpu_has_a_condition_of_its_own():
@@ -189,7 +177,7 @@ def test_an_idle_gpu_is_reported_through_the_next_period_until_its_jobs_end():
     def poll(after_s, load, jobs=1):
         clock.now += after_s
         gpus = GpuSnapshot((Gpu(0, busy_percent=load), Gpu(1, busy_percent=load + 5)))
-        return [condition.value for condition in detector.find_conditions(gpus, GpuJobAllocation({0: jobs, 1: jobs}))]
+        return [condition.value for condition in detector.find_conditions(gpus, {0, 1} if jobs else ())]
 
     assert [poll(0, 0), poll(PERIOD_S, 20), poll(1, 95), poll(1, 0, jobs=0), poll(1, 0)] == [[], [0.1], [0.1], [], []]
 

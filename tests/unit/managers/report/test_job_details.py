@@ -53,7 +53,7 @@ def test_a_job_that_waits_for_memory_says_how_much_each_node_has_left():
     cluster.join("c", 4, memory_bytes=64 * GB)
     cluster.start_job(cluster.enqueue(selfplay(model=A)), "b")
     player, other = cluster.enqueue(selfplay(model=A)), cluster.enqueue(training())
-    machines = {"a": ReportedCapacity(GB // 10, 0, frozenset(), frozenset())}
+    machines = {"a": ReportedCapacity(GB // 10, 0, frozenset())}
     around = DispatchContext(cluster.state, cluster.now, machines=machines)
     room = "has capacity; the job will start within a second"
     small = f"a: has 0.10 GB of memory left for jobs; the job needs {NET_BYTES / GB:.2f} GB"

@@ -63,11 +63,11 @@ def test_derived_objects_are_rebuilt_only_when_settings_change(cluster):
 
 
 def test_a_machine_override_applies_only_to_the_nodes_own_jobs(cluster):
-    cluster.configure({"jobs.gpu_slots_per_device": 8, "training.precision": "fp32"})
-    live = follow(cluster, {"jobs.gpu_slots_per_device": 2, "seed": 5})
-    assert live.current.jobs.gpu_slots_per_device == 8
+    cluster.configure({"jobs.hang_seconds": 8, "training.precision": "fp32"})
+    live = follow(cluster, {"jobs.hang_seconds": 2, "seed": 5})
+    assert live.current.jobs.hang_seconds == 8
     own = live.for_own_jobs
-    assert (own.jobs.gpu_slots_per_device, own.training.precision, own.seed) == (2, "fp32", 1)
+    assert (own.jobs.hang_seconds, own.training.precision, own.seed) == (2, "fp32", 1)
 
 
 def test_the_options_of_a_one_off_command_win(cluster):

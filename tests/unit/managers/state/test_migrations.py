@@ -18,7 +18,7 @@ from managers.state.records.jobs import JobStatus
 from managers.state.records.tasks import RivalTrainingTask, TrialDesign, TrialPlayer
 from managers.state.state_machine import SchemaTooNewError, StateMachine
 from ringrift_core.registry.rollback_history import read_history
-from tests.support.builders.cluster_state import GAME, StateBuilder, training
+from tests.support.builders.cluster_state import GAME, StateBuilder, selfplay, training
 from tests.support.system.archives import unpack
 
 RELEASED = Path(__file__).parents[3] / "released"
@@ -50,9 +50,23 @@ def test_a_waiting_rival_job_is_cancelled_and_its_run_stays():
 
 def test_a_retired_setting_leaves_the_values_and_the_history():
     cluster = StateBuilder()
-    cluster.do(ChangeSettings(expected=0, values={"training.net_version": 1, "seed": 3}, by="a", source="seed"))
+    cluster.do(
+        ChangeSettings(
+            expected=0,
+            values={"training.net_version": 1, "jobs.gpu_slots_per_device": 4, "seed": 3},
+            by="a",
+            source="seed",
+        )
+    )
     settings = migrate(cluster.state).settings
     assert (settings.values, list(settings.origins), settings.history[0].after) == ({"seed": 3}, ["seed"], {"seed": 3})
+
+
+def test_selfplay_with_a_process_on_each_of_several_cores_is_cancelled():
+    cluster = StateBuilder()
+    single = cluster.enqueue(selfplay())
+    cluster.enqueue(selfplay(), cores=16)
+    assert list(migrate(cluster.state).jobs.active) == [single]
 
 
 def test_an_old_experiment_keeps_its_expert():

@@ -57,7 +57,7 @@ class Scene:
             yield
 
     async def fail(self, reason="exit code 1"):
-        saving = asyncio.create_task(self.shipper.queue_failure_log(self.job, self.job.id, reason))
+        saving = asyncio.create_task(self.shipper.queue_failure_log(self.job, reason))
         self.guest.jobs.running = {}
         while not saving.done():
             await self.shipper.ship_due_tails()
@@ -224,7 +224,7 @@ def test_a_failure_is_stored_at_once_and_retried_unchanged_with_a_backoff(build_
     node.peers["b"].routes[route] = b"{}"
     node.peers["c"].is_down = True
     node.start_service(shipper)
-    assert node.start(shipper.queue_failure_log(job, job.id, "crashed")).done()
+    assert node.start(shipper.queue_failure_log(job, "crashed")).done()
     assert any(node.folder.log_tails.iterdir())
     assert "not copied to c" in caplog.text
     write_file(node.folder.job_logs / f"{job.id}.log", b"the next attempt\n")
@@ -236,7 +236,7 @@ def test_a_failure_is_stored_at_once_and_retried_unchanged_with_a_backoff(build_
 def test_a_failure_waits_for_a_holder_and_is_then_done(build_node):
     node = build_node(GUEST, "b", "c")
     shipper, job, _ = prepare_shipping(node)
-    node.run(shipper.queue_failure_log(job, job.id, "crashed"))
+    node.run(shipper.queue_failure_log(job, "crashed"))
     for silent in ("bc", "c", ""):
         node.silent_nodes = dict.fromkeys(silent, "silent")
         node.run(shipper.ship_due_tails())

@@ -16,8 +16,9 @@ from managers.state.records.jobs import Job
 from managers.state.records.tasks import SelfplayOutcome
 from managers.state.state_machine import StateMachine
 from ringrift_core.units import GB
-from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, StateBuilder, selfplay, training
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, StateBuilder, canary, selfplay, training
 from tests.support.builders.settings import build_settings
+from tests.unit.managers.deciders.snapshots import make_gauntlet, make_job, make_member, make_state
 
 NET, RULES = selfplay(model=A), selfplay()
 PLENTY = 64 * GB
@@ -26,10 +27,9 @@ PLENTY = 64 * GB
 def decision(
     cluster: StateBuilder,
     machines: Mapping[str, ReportedCapacity] | None = None,
-    slots: int = 1,
     unfit: Mapping[str, str] | None = None,
 ) -> Decision:
-    settings = build_settings(GAME, OTHER_GAME, jobs={"gpu_slots_per_device": slots})
+    settings = build_settings(GAME, OTHER_GAME)
     return Dispatcher(settings, SelfplayScheduler(settings)).decide(
         cluster.state, cluster.now, unfit or {}, machines or {}
     )
@@ -51,73 +51,53 @@ def places(cluster: StateBuilder, found: Decision) -> Counter[str]:
     )
 
 
-def heard(*jobs: str, free: int = PLENTY, gpus: int = 1, on_gpu: tuple[str, ...] = ()) -> ReportedCapacity:
-    return ReportedCapacity(free, gpus, frozenset(jobs), frozenset(on_gpu))
+def heard(*jobs: str, free: int = PLENTY, gpus: int = 1) -> ReportedCapacity:
+    return ReportedCapacity(free, gpus, frozenset(jobs))
 
 
 # ---- GPUs ----
 
 
 @pytest.mark.parametrize(
-    ("nets", "rules", "slots", "expected"),
-    [
-        (1, 0, 1, {"g net": 1}),
-        (2, 0, 1, {"g net": 2}),  # one GPU each
-        (4, 0, 2, {"g net": 4}),  # two on each
-        (0, 4, 1, {"c rules": 4}),
-        (0, 6, 1, {"c rules": 4, "g rules": 2}),  # beside the two cores that feed GPUs
-        (0, 8, 1, {"c rules": 4, "g rules": 4}),  # rather than leaving cores idle
-        (2, 6, 1, {"g net": 2, "c rules": 4, "g rules": 2}),
-        (8, 0, 1, {"g net": 4, "c net": 4}),
-    ],
+    ("task", "gpus", "expected"),
+    [(NET, 1, {"g net": 2}), (NET, 0, {"c net": 4}), (RULES, 0, {"c rules": 4, "g rules": 4})],
 )
-def test_selfplay_fills_gpu_slots_first_and_the_heuristic_leaves_their_cores_free(
-    nets: int, rules: int, slots: int, expected: dict[str, int]
-):
+def test_selfplay_with_a_net_gets_one_gpu_each_and_no_core_beside_it(task, gpus, expected):
     cluster = StateBuilder("a")
     cluster.join("c", 4)
     cluster.join("g", 4, gpus=2)
-    for task in (*[RULES] * rules, *[NET] * nets):
-        cluster.enqueue(task)
-    found = places(cluster, decision(cluster, slots=slots))
-    assert found.total() == nets + rules
-    assert found == expected
+    for _ in range(10):
+        cluster.enqueue(task, gpus=gpus)
+    assert places(cluster, decision(cluster)) == expected
 
 
 def test_a_training_goes_to_a_gpu_that_selfplay_has_and_not_to_one_that_another_training_has():
     cluster = StateBuilder("a")
     cluster.join("c", 4)
     cluster.join("g", 4, gpus=1)
-    cluster.start_job(cluster.enqueue(NET), "g")
+    playing = cluster.enqueue(NET)
+    cluster.start_job(playing, "g", gpus=1)
     first, second = cluster.enqueue(training(), 80), cluster.enqueue(training(OTHER_GAME), 70)
-    assert told(decision(cluster)) == [f"+{first} g"]
+    assert told(decision(cluster)) == [f"-{playing}", f"+{first} g"]
     cluster.advance(GPU_WAIT_S)
-    assert told(decision(cluster)) == [f"+{first} g", f"+{second} c"]
+    assert told(decision(cluster)) == [f"-{playing}", f"+{first} g", f"+{second} c"]
 
 
-def test_of_selfplay_that_makes_room_the_one_on_a_gpu_is_the_last():
+@pytest.mark.parametrize("player", ["g", "h"])
+def test_a_game_trains_where_it_is_played(player):
     cluster = StateBuilder("a")
-    cluster.join("g", 2, gpus=1)
-    first, second = cluster.enqueue(NET), cluster.enqueue(NET)
-    cluster.start_job(first, "g")
-    cluster.advance(10)
-    cluster.start_job(second, "g")
-    wanted = cluster.enqueue(training())
-    assert told(decision(cluster)) == [f"-{second}", f"+{wanted} g"], "the oldest one is taken to have the GPU"
-    node = {"g": heard(first, second, on_gpu=(second,))}
-    assert told(decision(cluster, node)) == [f"-{first}", f"+{wanted} g"], "the node knows it"
+    for node in "gh":
+        cluster.join(node, 4, gpus=1)
+        cluster.start_job(cluster.enqueue(selfplay(GAME if node == player else OTHER_GAME, model=A)), node, gpus=1)
+    run = cluster.enqueue(training())
+    assert told(decision(cluster))[-1] == f"+{run} {player}"
 
 
-def test_selfplay_goes_where_the_node_says_that_a_gpu_is_free():
+def test_a_match_that_has_waited_long_for_a_core_does_not_keep_a_run_off_the_gpu():
     cluster = StateBuilder("a")
-    cluster.join("g", 4, gpus=1)
-    cluster.join("h", 4, gpus=1)
-    on_cores, on_gpu = cluster.enqueue(NET), cluster.enqueue(NET)
-    cluster.start_job(on_cores, "h")
-    cluster.start_job(on_gpu, "g")
-    name = cluster.enqueue(NET)
-    machines = {"g": heard(on_gpu, on_gpu=(on_gpu,)), "h": heard(on_cores)}
-    assert told(decision(cluster, machines)) == [f"+{name} h"]
+    waiting = make_job(make_gauntlet(), ago_s=2 * AGEING_S, priority=80)
+    cluster.state = make_state(make_member(cores=1, gpus=1), make_job(canary(A), "a"), waiting, make_job(training()))
+    assert told(decision(cluster)) == ["+j2 a"]
 
 
 def test_a_gpu_that_has_broken_since_the_node_joined_attracts_nobody():
@@ -234,16 +214,6 @@ def test_cores_that_idle_for_want_of_memory_are_told_of():
     )
 
 
-@pytest.mark.parametrize(("slots", "is_reported"), [("auto", False), (4, True)])
-def test_cores_do_not_idle_for_want_of_memory_beside_the_selfplay_that_fills_their_gpu(slots, is_reported):
-    cluster = StateBuilder("a")
-    cluster.join("a", 4, gpus=1, memory_bytes=2 * GB)
-    task = NET.model_copy(update={"games": 0})
-    cluster.start_job(cluster.enqueue(task))
-    cluster.enqueue(task)
-    assert bool(decision(cluster, slots=slots).waits) is is_reported
-
-
 def failed(cluster: StateBuilder, name: str, node: str, reason: str = "not enough memory; choose fewer slots") -> None:
     """An attempt of a job as its node tells of it, under the name of a client that only this attempt has."""
     cause = "out_of_memory" if "memory" in reason else None
@@ -302,6 +272,6 @@ def test_a_decision_looks_at_jobs_plus_nodes_and_not_at_their_product(monkeypatc
     for number in range(count):
         cluster.join(f"n{number:03}", 4, gpus=number % 2, memory_bytes=PLENTY)
     for number in range(5 * count):
-        cluster.enqueue(RULES if number % 3 else NET)
+        cluster.enqueue(RULES if number % 5 else NET)
     assert len(decision(cluster).commands) == 4 * count
     assert asked < 20 * count, "of a product there would be hundreds per node"

@@ -2,8 +2,9 @@
 
 import pytest
 
-from managers.deciders.scheduling.free_capacity import NO_GPU, SELFPLAY_SHARE, FreeCapacity, ReportedCapacity
-from tests.support.builders.cluster_state import selfplay
+from managers.deciders.scheduling.free_capacity import HAS_GPU, NO_GPU, SELFPLAY_SHARE, FreeCapacity
+from managers.deciders.scheduling.job_resources import uses_gpu
+from tests.support.builders.cluster_state import OTHER_GAME, selfplay
 from tests.unit.managers.deciders.snapshots import (
     make_gauntlet,
     make_helper,
@@ -15,9 +16,12 @@ from tests.unit.managers.deciders.snapshots import (
 )
 
 
-def build_capacity(*tasks, slots=0, kept=0, machine=None, **member):
-    running = [make_job(task, "a", ago_s=index, id=f"j{index}") for index, task in enumerate(tasks)]
-    return FreeCapacity.from_member(make_member(**{"gpus": min(1, slots)} | member), running, kept, slots, machine)
+def build_capacity(*tasks, gpus=0, kept=0, **member):
+    running = [
+        make_job(task, "a", ago_s=index, id=f"j{index}", gpus=int(gpus > 0 and uses_gpu(task)))
+        for index, task in enumerate(tasks)
+    ]
+    return FreeCapacity.from_member(make_member(gpus=gpus, **member), running, kept, None)
 
 
 @pytest.mark.parametrize(
@@ -26,10 +30,13 @@ def build_capacity(*tasks, slots=0, kept=0, machine=None, **member):
         ([make_run()], {"kept": 3}, make_gauntlet(), SELFPLAY_SHARE.message),
         ([make_run()], {"kept": 3}, make_trial(), ""),
         ([make_run()], {"cores": 1}, make_gauntlet(), "0 of 1 cores are free; the job needs 1"),
-        ([make_gauntlet()], {"slots": 1}, make_helper(), NO_GPU.message),
+        ([make_run()], {"gpus": 1, "cores": 1}, make_gauntlet(), ""),
+        ([make_gauntlet()], {"gpus": 1, "cores": 1}, make_run(), ""),
+        ([make_trial()], {"gpus": 1}, make_helper(), NO_GPU.message),
+        ([make_play()], {"gpus": 1}, make_helper(devices=2), NO_GPU.message),
+        ([], {"gpus": 1}, make_play(), HAS_GPU.message),
         ([], {}, make_trial(needs_gpu=True), NO_GPU.message),
-        ([make_gauntlet()], {"slots": 1}, make_trial(), NO_GPU.message),
-        ([make_trial()], {"slots": 4}, make_trial(), NO_GPU.message),
+        ([make_run()], {"gpus": 1}, make_trial(), NO_GPU.message),
         (
             [selfplay()],
             {"memory_bytes": 700 * 10**6},
@@ -52,35 +59,30 @@ def test_a_job_for_several_cores_is_told_how_many_are_free():
     assert build_capacity(make_run()).explain_unschedulable(make_job(make_gauntlet(), cores=4)).startswith("3 of 4")
 
 
-@pytest.mark.parametrize(("running", "suits"), [([make_play()], True), ([selfplay()], False)])
-def test_games_without_a_net_leave_a_core_for_each_free_gpu_slot(running, suits):
-    assert build_capacity(*running, slots=3).uses_gpu_slots_well(make_job(selfplay())) == suits
-
-
 def test_assigned_jobs_are_booked_for_the_rest_of_the_decision():
-    capacity = build_capacity(slots=2)
-    for name, task in {
-        "cpu": selfplay(),
-        "gauntlet": make_gauntlet(),
-        "trial": make_trial(),
-        "late": make_play(),
-    }.items():
-        capacity.reserve_and_assign(make_job(task, id=name))
-    assert list(capacity.on_gpu) == ["gauntlet", "trial"]
-    assert (capacity.assigned_cores, capacity.gauntlet_cores, capacity.trials) == (4, 1, 1)
-    assert capacity.has_gpu_without_training
-    assert not build_capacity(make_run(), slots=2).has_gpu_without_training
+    capacity = build_capacity(gpus=2)
+    for task in (selfplay(), make_gauntlet(), make_trial()):
+        capacity.reserve_and_assign(make_job(task))
+    assert (capacity.free_gpus, capacity.assigned_cores, capacity.gauntlet_cores, capacity.trials) == (1, 2, 1, 1)
+
+
+def test_a_match_never_stops_a_gpu_even_if_memory_is_short():
+    capacity = build_capacity(make_play(), gpus=1, cores=1)
+    (assignment,) = capacity.reserve_and_assign(make_job(make_gauntlet()))
+    assert assignment.gpus == 0
+    assert not build_capacity(make_play(), gpus=1, memory_bytes=2 * 10**9).can_fit(make_job(make_gauntlet()))
 
 
 @pytest.mark.parametrize(
-    ("slots", "pinned_node", "on_gpu"), [(1, "a", ["job"]), (2, "a", ["j0", "job"]), (1, None, ["j0"])]
+    ("own_games", "batch", "cancelled", "gpus"),
+    [
+        ([False, True, False], 256, {"j1"}, 1),
+        ([True, True, False], 8192, {"j0", "j1"}, 2),
+        ([False, False, False], 8192, {"j2"}, 1),  # the oldest
+        ([False], 8192, set(), 2),
+    ],
 )
-def test_only_requested_selfplay_takes_the_gpu_slot_of_other_selfplay(slots, pinned_node, on_gpu):
-    capacity = build_capacity(make_play(), slots=slots)
-    capacity.reserve_and_assign(make_job(make_play(), pinned_node=pinned_node))
-    assert list(capacity.on_gpu) == on_gpu
-
-
-def test_jobs_since_the_last_heartbeat_get_the_remaining_slots_in_the_order_of_their_start():
-    machine = ReportedCapacity(10**12, 1, jobs=frozenset({"j0"}), on_gpu=frozenset({"j0"}))
-    assert list(build_capacity(*[make_play()] * 3, slots=2, machine=machine).on_gpu) == ["j0", "j2"]
+def test_a_run_takes_the_gpus_of_its_game_and_at_most_one_of_another(own_games, batch, cancelled, gpus):
+    capacity = build_capacity(*(make_play() if is_own else make_play(game=OTHER_GAME) for is_own in own_games), gpus=3)
+    *cancellations, assignment = capacity.reserve_and_assign(make_job(make_run(batch=batch)))
+    assert ({cancellation.job for cancellation in cancellations}, assignment.gpus) == (cancelled, gpus)

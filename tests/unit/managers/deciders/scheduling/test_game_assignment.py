@@ -25,15 +25,16 @@ def rent(cluster: StateBuilder, machines: int, cores: int = 16) -> list[str]:
 
 
 def settle(cluster: StateBuilder) -> dict[str, set[str]]:
-    """The configurations of each machine, once all cores are busy and nothing more is decided."""
+    """The configurations of each machine, once all are playing one of them and nothing more is decided."""
     scheduler = SelfplayScheduler(SETTINGS)
     deciders = (QueuePopulator(SETTINGS, scheduler), Dispatcher(SETTINGS, scheduler))
     for decider in 4 * deciders:
         cluster.apply_decision(decider.decide(cluster.state, cluster.advance(20)))
     assert not any(decider.decide(cluster.state, cluster.now).commands for decider in deciders)
     jobs = cluster.state.jobs.assigned_by_node()
-    assert all(sum(job.cores for job in jobs[node]) == member.cores for node, member in cluster.state.members.items())
-    return {node: {job.game for job in running} for node, running in jobs.items()}
+    assigned = scheduler.assign_games_to_rentals(cluster.state, cluster.now, ())
+    assert all(jobs[node] and {job.game for job in jobs[node]} <= set(assigned[node]) for node in cluster.state.members)
+    return {node: set(games) for node, games in assigned.items()}
 
 
 def test_every_game_is_played_while_a_fleet_grows_and_shrinks():
@@ -55,12 +56,6 @@ def test_machines_keep_their_games_when_their_jobs_are_replaced():
     for job in list(cluster.state.jobs.active):
         cluster.do(Cancel(job=job, reason="its net is outdated"))
     assert settle(cluster) == before
-
-
-def test_a_machine_with_fewer_cores_than_games_takes_turns():
-    cluster = StateBuilder()
-    nodes = rent(cluster, 1, cores=1)
-    assert assign_games_to_nodes(cluster.state, nodes, {GAME: 0.5, OTHER_GAME: 0.5}) == {}
 
 
 @pytest.mark.parametrize(("share", "machines"), [(0.5, 5), (0.56, 5), (0.8, 8), (1.0, 9)])

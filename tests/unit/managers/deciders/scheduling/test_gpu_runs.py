@@ -17,7 +17,7 @@ from tests.support.builders.settings import build_settings
 from tests.unit.managers.deciders.snapshots import make_ended_job, make_job, make_member, make_run, make_state
 
 SETTINGS = build_settings()
-BROKEN = {"gpu": ReportedCapacity(1 << 40, 0, frozenset(), frozenset())}
+BROKEN = {"gpu": ReportedCapacity(1 << 40, 0, frozenset())}
 
 
 @pytest.fixture

@@ -41,15 +41,15 @@ def place(*records, games=()):
     [
         ([make_member("a", 1), make_member("b", 4)], make_job(make_gauntlet(), cores=4), ["b"]),
         (
-            [*GPU_NODES, make_job(make_trial(), "a"), make_job(canary(A), "b")],
-            make_job(make_gauntlet(), priority=99),
+            [*GPU_NODES, make_job(make_trial(), "a", gpus=1), make_job(canary(A), "b")],
+            make_job(make_run()),
             ["b"],
         ),
         (
             [
                 make_member("a", 16, gpus=1),
                 make_member("b", 16, gpus=1),
-                make_job(training(OTHER_GAME), "a"),
+                make_job(training(OTHER_GAME), "a", gpus=1),
                 make_job(canary(A), "b"),
             ],
             make_job(make_run()),

@@ -9,7 +9,7 @@ from managers.deciders.scheduling.job_resources import (
     LARGE_GAMES_BYTES,
     LARGE_TRAINING_BYTES,
     NET_BYTES,
-    process_memory_bytes,
+    job_memory_bytes,
 )
 from managers.state.ports import ExitCause
 from tests.support.builders.cluster_state import A, StateBuilder, selfplay, training
@@ -18,14 +18,13 @@ from tests.unit.managers.test_pipeline import pipeline_of
 
 
 def test_jobs_on_large_boards_need_more():
-    needs = [
-        process_memory_bytes(task) for task in (selfplay(), selfplay("hexagonal_2p"), selfplay(model=A), training())
-    ]
+    needs = [job_memory_bytes(task) for task in (selfplay(), selfplay("hexagonal_2p"), selfplay(model=A), training())]
     assert needs == [GAMES_BYTES, LARGE_GAMES_BYTES, NET_BYTES, NET_BYTES]
-    assert [
-        process_memory_bytes(task, gpus=True) - process_memory_bytes(task) for task in (selfplay(), training())
-    ] == [0, CUDA_BYTES]
-    assert process_memory_bytes(training("hexagonal_2p")) == LARGE_TRAINING_BYTES > NET_BYTES
+    assert [job_memory_bytes(task, on_gpu=True) - job_memory_bytes(task) for task in (selfplay(), training())] == [
+        0,
+        CUDA_BYTES,
+    ]
+    assert job_memory_bytes(training("hexagonal_2p")) == LARGE_TRAINING_BYTES > NET_BYTES
 
 
 def test_the_state_knows_where_a_job_ran_out_of_memory(tmp_path: Path):

@@ -189,12 +189,12 @@ def test_a_quarantined_node_is_used_only_if_it_is_ours_and_the_last_one(node, ot
     assert selector.select_best_node(make_job(make_run())) == best
 
 
-@pytest.mark.parametrize(("trainer", "tester"), [("a", "a"), (RENTAL_1, "b")])
-def test_the_only_gpu_tests_its_own_net_unless_it_belongs_to_a_guest(trainer, tester):
+@pytest.mark.parametrize("trainer", ["a", RENTAL_1])
+def test_a_machine_without_a_gpu_tests_the_net_of_the_only_gpu(trainer):
     state = make_state(
         make_member(trainer, gpus=1),
         make_member("b"),
         make_ended_job(make_run(), trainer),
         make_learner(make_net(B, job="j0")),
     )
-    assert NodeSelector(state).select_best_node(make_job(make_gauntlet())) == tester
+    assert NodeSelector(state).select_best_node(make_job(make_gauntlet())) == "b"

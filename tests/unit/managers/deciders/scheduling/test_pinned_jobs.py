@@ -33,13 +33,12 @@ def test_it_preempts_selfplay_on_its_node_although_another_is_idle(cluster, task
     assert decide(cluster) == [f"-{filler}", f"+{job} a"]
 
 
-def test_selfplay_takes_a_gpu_slot_rather_than_a_free_core(cluster):
+def test_selfplay_takes_a_gpu_rather_than_a_free_core(cluster):
     cluster.join("b", 4, gpus=1)
-    one_slot = {"gpu_slots_per_device": 1}
-    filler = cluster.enqueue(selfplay().model_copy(update={"model": A}))
-    carried_out(cluster, jobs=one_slot)
+    filler = cluster.enqueue(selfplay().model_copy(update={"model": A}), gpus=1)
+    carried_out(cluster)
     job = pin(cluster, FINITE.model_copy(update={"model": A}), "b")
-    assert decide(cluster, jobs=one_slot) == [f"-{filler}", f"+{job} b"]
+    assert decide(cluster) == [f"-{filler}", f"+{job} b"]
 
 
 def test_selfplay_is_never_preempted_and_waits_for_a_busy_node(cluster):

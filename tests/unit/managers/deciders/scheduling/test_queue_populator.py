@@ -5,7 +5,6 @@ from collections.abc import Mapping
 import pytest
 
 from managers.deciders.learning.recipe import BACKLOG_HIGH, RUN_LENGTH_MAX
-from managers.deciders.scheduling.job_resources import NET_BYTES
 from managers.deciders.scheduling.node_selector import NodeSelector
 from managers.deciders.scheduling.queue_populator import BOOTSTRAPPED, QueuePopulator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
@@ -116,9 +115,9 @@ def test_a_decision_scores_each_configuration_once_however_many_jobs_it_ends_and
 def test_all_nodes_count_but_those_that_drain(cluster: StateBuilder):
     cluster.join("b", 2)
     cluster.join("c", 0)
-    assert populator().target_selfplay_cores(cluster.state) == 6
+    assert len(populator().decide(cluster.state, cluster.now).commands) == 6
     cluster.do(Drain(node="a"))
-    assert populator().target_selfplay_cores(cluster.state) == 2
+    assert len(populator().decide(cluster.state, cluster.now).commands) == 2
 
 
 def test_jobs_on_a_node_that_drains_do_not_stand_for_those_of_other_nodes(cluster: StateBuilder):
@@ -133,7 +132,7 @@ def test_jobs_on_a_node_that_drains_do_not_stand_for_those_of_other_nodes(cluste
 def test_cores_of_other_jobs_are_not_counted_on_down_to_the_share_of_selfplay(cluster: StateBuilder, others, wanted):
     for game in (GAME, OTHER_GAME, "hex8_3p", "hex8_4p")[:others]:
         cluster.start_job(cluster.enqueue(training(game)))
-    assert populator().target_selfplay_cores(cluster.state) == wanted
+    assert len(populator().decide(cluster.state, cluster.now).commands) == wanted
 
 
 def test_a_job_that_waits_for_a_core_is_not_queued_again(cluster: StateBuilder):
@@ -297,14 +296,14 @@ def populate(state, *games, **selfplay_settings):
 )
 def test_another_search_ends_a_job_early_only_if_its_games_would_be_wasted(old_job, sims, setting, ends):
     backlog = (RUN_LENGTH_MAX + BACKLOG_HIGH * sims // 32) * YOUNG.run_samples_min
-    state = make_state(make_member(old_job.node, gpus=1), make_learner(make_net(), rows=backlog), old_job)
+    state = make_state(make_member(old_job.node), make_learner(make_net(), rows=backlog), old_job)
     cancelled, _ = populate(state, sims=setting)
     assert cancelled == ({"j0": f"selfplay uses {sims} simulations now"} if ends else {})
 
 
 @pytest.mark.parametrize(("changes", "ends"), [({}, False), ({"sims": 24}, True), ({"opening_max": 1}, True)])
 def test_a_changed_setting_restarts_selfplay_but_an_automatic_depth_does_not(changes, ends):
-    records = [make_member(gpus=1), make_learner(make_net())]
+    records = [make_member(), make_learner(make_net())]
     task = SelfplayScheduler(build_settings()).build_task(make_state(*records), GAME)
     jobs = [make_job(task, "a"), make_job(task.model_copy(update={"sims": 24}), "a")]
     cancelled, _ = populate(make_state(*records, *jobs, settings=ClusterSettings()), **changes)
@@ -317,32 +316,21 @@ def test_the_heuristic_stops_as_soon_as_there_is_a_net():
 
 
 @pytest.mark.parametrize(
-    ("records", "cancelled", "teams"),
+    ("records", "cancelled", "counts"),
     [
-        ([], [], {(GAME, 3), (OTHER_GAME, 3)}),
-        ([make_job(selfplay(), RENTAL_1, ago_s=86_400, cores=2)], [], {(GAME, 1), (OTHER_GAME, 3)}),
-        ([make_job(selfplay(), cores=3)], [], {(OTHER_GAME, 3)}),
-        ([make_job(selfplay(), RENTAL_1, cores=3)] * 2, ["j1"], set()),
-        (
-            [make_member("b", draining=True), make_member("c", memory_bytes=IMPLAUSIBLE_BYTES)],
-            [],
-            {(GAME, 3), (OTHER_GAME, 3)},
-        ),
-        (
-            [make_member(RENTAL_1, 6, memory_bytes=2 * NET_BYTES), make_learner(make_net())],
-            [],
-            {(GAME, 1), (OTHER_GAME, 1)},
-        ),
+        ([], [], (3, 3)),
+        ([make_job(selfplay())] * 3, [], (0, 3)),
+        ([make_member("b", draining=True), make_member("c", memory_bytes=IMPLAUSIBLE_BYTES)], [], (3, 3)),
         (
             [make_member(RENTAL_2, 1), make_job(selfplay(), RENTAL_1), make_job(selfplay(OTHER_GAME), RENTAL_1)],
             ["j0"],
-            {(GAME, 1), (OTHER_GAME, 4)},
+            (1, 5),
         ),
     ],
 )
-def test_the_cores_of_a_rented_machine_are_divided_evenly_among_its_games(records, cancelled, teams):
+def test_a_rented_machine_plays_only_its_games_and_each_by_its_share(records, cancelled, counts):
     reasons, queued = populate(make_state(make_member(RENTAL_1, 6), *records), GAME, OTHER_GAME)
-    assert (list(reasons), set(queued)) == (cancelled, teams)
+    assert (list(reasons), (queued.count((GAME, 1)), queued.count((OTHER_GAME, 1)))) == (cancelled, counts)
 
 
 @pytest.mark.parametrize(("cores", "queued", "cancelled"), [(1, 2, 0), (1, 3, 3), (4, 3, 0)])

@@ -51,13 +51,9 @@ def member(cores: int, gpus: int = 0) -> Member:
 # ---- cores ----
 
 
-@pytest.mark.parametrize(
-    ("cores", "gpus", "slots", "targets"),
-    [(4, 0, 1, (0, 4)), (4, 1, 1, (1, 3)), (8, 2, 2, (4, 4)), (1, 2, 1, (1, 0)), (16, 3, "auto", (16, 0))],
-)
-def test_every_gpu_slot_keeps_a_core_busy_and_the_others_play_too(cores, gpus, slots, targets):
-    scheduler = scheduler_of(jobs={"gpu_slots_per_device": slots})
-    assert scheduler.get_hybrid_job_targets(member(cores, gpus)) == SelfplayJobTargets(*targets)
+@pytest.mark.parametrize(("cores", "gpus", "targets"), [(4, 0, (0, 4)), (4, 1, (1, 0)), (1, 2, (2, 0)), (0, 1, (0, 0))])
+def test_a_machine_plays_on_each_gpu_or_else_on_each_core(cores, gpus, targets):
+    assert scheduler_of().get_hybrid_job_targets(member(cores, gpus)) == SelfplayJobTargets(*targets)
 
 
 @pytest.mark.parametrize(

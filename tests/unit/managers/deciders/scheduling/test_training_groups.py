@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.scheduling.ddp_groups import SLOW_PAUSE_S
+from managers.deciders.scheduling.ddp_groups import SLOW_PAUSE_S, gpus_used_for_batch
 from managers.deciders.scheduling.training_groups import (
     REPORT_S,
     decide_helper_jobs,
@@ -44,7 +44,7 @@ class Lan(StateBuilder):
 
     def train(self, batch=4096, alone_s=ALONE_S, node="a", game=GAME):
         self.run = self.enqueue(training(game).model_copy(update={"batch": batch}))
-        self.start_job(self.run, node)
+        self.start_job(self.run, node, gpus_used_for_batch(self.state.members[node].gpus, batch))
         return self.measure(alone_s)
 
     def measure(self, alone_s=ALONE_S):

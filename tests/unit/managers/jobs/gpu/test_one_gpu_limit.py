@@ -6,7 +6,7 @@ import pytest
 
 from managers.jobs.gpu.one_gpu_limit import LIMIT_S
 from managers.jobs.gpu.slow_modes import GpuSlowModeTracker
-from managers.state.ports import ExitCause
+from managers.state.ports import ExitCause, JobExit
 from tests.support.builders.cluster_state import A, StateBuilder, training
 from tests.unit.managers.jobs.gpu.test_allocator import Clock, gpu, grants_of, taken
 from tests.unit.managers.jobs.test_job_manager import JobManagerHarness, run
@@ -33,7 +33,7 @@ def test_a_run_whose_ranks_fail_continues_on_one_gpu(tmp_path, event, cause, cod
     async def fail_attempt(group: asyncio.TaskGroup) -> str:
         """Return the GPUs that the attempt had."""
         cluster.advance(1000)
-        cluster.start_job(name)
+        cluster.start_job(name, gpus=2)
         child = await node.started(group, len(node.launcher.children) + 1)
         child.emit({"event": event})
         child.end(cause, ERROR, code)
@@ -66,9 +66,10 @@ def test_several_gpus_are_tried_again_ever_more_rarely_until_a_run_finishes():
     grants = grants_of(gpu(0), gpu(1), clock=clock)
 
     def count_granted_gpus(event: str) -> int:
-        gpus = grants.try_allocate("training", "training", 2)
+        gpus = grants.try_allocate("training", 2)
         for _rank in gpus:
             grants.check_device_report("training", {"event": event})
+        grants.limit_if_ranks_failed("training", JobExit(ExitCause.DONE, 0, None, "", 0.0))
         grants.release("training")
         return len(gpus)
 
@@ -82,13 +83,3 @@ def test_several_gpus_are_tried_again_ever_more_rarely_until_a_run_finishes():
 
     count_granted_gpus("device_failed")
     assert taken(grants, "selfplay1", "selfplay2") == [0, 1]
-
-
-def test_a_run_that_selfplay_has_crowded_out_keeps_all_gpus():
-    grants = grants_of(gpu(0), gpu(1))
-    grants.try_allocate("selfplay", "selfplay")
-    grants.try_allocate("training", "training", 2)
-    for event in ("out_of_memory", "device_failed"):
-        grants.check_device_report("training", {"event": event})
-    grants.release("training")
-    assert len(grants.try_allocate("training", "training", 2)) == 2

@@ -1,6 +1,5 @@
 """Orders, the environment of a job, who belongs to it."""
 
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -8,7 +7,6 @@ import pytest
 from managers.jobs.local.environment import build_job_environment
 from managers.jobs.local.process_group import JOB_MARK_VAR, find_job_pids
 from managers.state.ports import LaunchRequest
-from ringrift_core.config.environment import BACKGROUND_JOB, GPU_LEASES
 from ringrift_core.errors import RulesError
 
 
@@ -74,10 +72,3 @@ def test_the_group_and_all_its_descendants_belong_to_a_job():
     ]
     assert find_job_pids(10, rows) == {10, 11, 12, 13, 14, 15}
     assert find_job_pids(99, rows) == {99}
-
-
-def test_only_a_job_that_shares_its_gpu_is_told_how_to_yield_it():
-    request = replace(order(), gpu_leases=Path("/leases"), is_background=True)
-    environment = build_job_environment({}, request, "m")
-    assert (environment[GPU_LEASES], environment[BACKGROUND_JOB]) == ("/leases", "1")
-    assert not {GPU_LEASES, BACKGROUND_JOB} & set(build_job_environment({}, order(), "m"))

@@ -11,7 +11,7 @@ import pytest
 
 from managers.machine.gpu_probe import Gpu, GpuProcess, GpuSnapshot
 from managers.state.ports import ExitCause, JobExit, JobUsage
-from p2p.doctor.gpu import benchmark, job_runner, monitors, workload_meter
+from p2p.doctor.gpu import benchmark, monitors, workload_meter
 from p2p.doctor.gpu.benchmark import (
     BenchmarkError,
     GpuBenchmark,
@@ -75,8 +75,8 @@ class FakeJob:
                 net = self._linked_net()
                 self.leaked_bytes += LEAK_BYTES
                 yield {"event": "net"}
-            is_shared = len({job.request.kind for job in self.machine.running(self.request.gpu)}) > 1
-            work += 1 if is_shared else 4
+            assert self.machine.running(self.request.gpu) == [self]
+            work += 4
             slots = min(self.leaked_bytes, 2 * LEAK_BYTES) if self.fault == "grows" else 8
             counts = {"judged": 250 * work, "decisions": 5 * work, "step": work, "slots": slots}
             yield {"event": "progress", "search_on": "cores" if self.fault else "cuda", **counts}
@@ -106,7 +106,6 @@ class FakeMachine:
     """The launcher and the GPU probe."""
 
     visible = None
-    host_bytes = 256 * GIB
 
     def __init__(self, folder):
         self.folder = folder
@@ -133,7 +132,7 @@ class FakeMachine:
         return replace(gpu, busy_percent=30 * len(jobs), memory_free_bytes=free_bytes, celsius=gpu.celsius + 30)
 
     def benchmark(self, cores=2, **sections):
-        settings = build_settings(node={"cores": cores}, jobs={"gpu_slots_per_device": 2}, **sections)
+        settings = build_settings(node={"cores": cores}, **sections)
         return GpuBenchmark(settings, PLAN, self.folder, self, self.stages.append)
 
 
@@ -144,19 +143,18 @@ def machine(tmp_path, monkeypatch):
 
     machine = FakeMachine(tmp_path)
     monkeypatch.setattr(benchmark, "LocalLauncher", lambda *_, **__: nullcontext(machine))
-    monkeypatch.setattr(job_runner, "usable_memory", lambda: SimpleNamespace(total_bytes=machine.host_bytes))
     monkeypatch.setattr(workload_meter, "CpuUtilizationMeter", create_cpu_meter)
     yield machine
     assert [name for name, job in machine.jobs.items() if not job.ended.is_set()] == []
 
 
 @threadless_with_monotonic
-async def test_each_gpu_is_measured_with_its_jobs_alone_and_together(machine):
+async def test_each_gpu_is_measured_with_one_job_at_a_time(machine):
     tasks_before = asyncio.all_tasks()
     machine.gpus = (FIRST, SECOND, BROKEN)
     report = await machine.benchmark(6, training={"batch_size": 64, "threads": 2}, selfplay={"sims": 48}).run()
     first, second, broken = report.gpus
-    assert (report.cores, report.slots, report.batch, report.threads) == (6, 2, 64, 2)
+    assert (report.cores, report.batch, report.threads) == (6, 64, 2)
     assert report.all_reduce == AllReduceResult(gpus=2)
     assert first.selfplay == JobThroughput(
         jobs=1,
@@ -170,9 +168,7 @@ async def test_each_gpu_is_measured_with_its_jobs_alone_and_together(machine):
     )
     assert (second.selfplay.jobs, second.selfplay.per_s, second.selfplay.busy_share) == (1, 1000, 0.3)
     assert (first.training.per_s, first.training.games_per_h, first.training.trouble) == (256, None, "")
-    sharing = first.sharing
-    assert (sharing.selfplay.per_s, sharing.training.per_s, sharing.training_share) == (250, 64, 0.25)
-    assert (sharing.net_changes, sharing.growth_per_net_bytes) == (6, LEAK_BYTES)
+    assert (first.net_changes, first.growth_per_net_bytes) == (3, LEAK_BYTES)
 
     assert (first.load_before, first.programs, first.heat) == (0, (), ThermalStats(celsius=70))
     assert (second.load_before, second.programs[0].pid, second.net.computed_on) == (0.1, 77, "GPU-1")
@@ -211,15 +207,15 @@ async def test_a_job_that_does_without_the_cuda_kernels_is_reported(machine):
 async def test_changes_of_net_do_not_count_while_batches_are_growing(machine):
     machine.faults = {"selfplay-0": "grows"}
     (gpu,) = (await machine.benchmark(1).run()).gpus
-    assert machine.jobs["selfplay-0"].leaked_bytes == 9 * LEAK_BYTES
-    assert (gpu.sharing.net_changes, gpu.sharing.growth_per_net_bytes) == (6, LEAK_BYTES)
+    assert machine.jobs["selfplay-0"].leaked_bytes == 6 * LEAK_BYTES
+    assert (gpu.net_changes, gpu.growth_per_net_bytes) == (3, LEAK_BYTES)
 
 
 @threadless_with_monotonic
 async def test_a_leak_is_found_when_nets_change_faster_than_the_gpu_is_sampled(machine, monkeypatch):
     monkeypatch.setattr(monitors, "SAMPLE_S", 3.5)
     (gpu,) = (await machine.benchmark(1).run()).gpus
-    assert gpu.sharing.growth_per_net_bytes == LEAK_BYTES
+    assert gpu.growth_per_net_bytes == LEAK_BYTES
 
 
 @threadless_with_monotonic
@@ -229,11 +225,11 @@ async def test_a_gpu_without_free_memory_gets_no_jobs(machine):
     assert (gpu.selfplay.jobs, gpu.selfplay.limit) == (0, "gpu_memory")
     assert "too little free memory" in gpu.selfplay.trouble
     assert "too little free memory" in gpu.training.trouble
-    assert (gpu.sharing.training_share, gpu.sharing.net_changes, gpu.sharing.growth_per_net_bytes) == (None, 0, None)
+    assert (gpu.net_changes, gpu.growth_per_net_bytes) == (0, None)
 
 
 @pytest.mark.parametrize(
-    ("fault", "trouble"), [("crashes", "does not run on this GPU: CUDA error"), ("hangs", "not finished after 16 s")]
+    ("fault", "trouble"), [("crashes", "does not run on this GPU: CUDA error"), ("hangs", "not finished after 32 s")]
 )
 @threadless_with_monotonic
 async def test_the_bare_net_gets_the_spare_time_and_no_job_runs_where_it_fails(machine, fault, trouble):

@@ -13,7 +13,7 @@ from p2p.doctor.gpu.workload_meter import memory_growth_per_net_swap
 GB = 10**9
 HEALTHY: dict[str, Any] = {
     "index": 0, "name": "H100", "uuid": "GPU-a", "memory_bytes": 80 * GB, "memory_free_bytes": 79 * GB,
-    "load_before": 0.0,
+    "load_before": 0.0, "growth_per_net_bytes": 0,
     "net": {
         "computed_on": "GPU-a", "differences": {"fp32": 0.001, "bf16": 0.012}, "precision": "bf16",
         "positions_per_s": {"fp32": 200_000, "bf16": 380_000}, "samples_per_s": {"fp32": 25_000, "bf16": 47_000},
@@ -34,7 +34,7 @@ def found(changes: dict[str, dict[str, Any]], **machine: Any) -> GpuBenchmarkRep
 def test_a_healthy_gpu_passes():
     lines = assess_gpu_benchmark(found({}))
     assert [(it.subject, it.severity) for it in lines] == [
-        (f"GPU 0 {it}", Severity.INFO) for it in ("net", "search", "selfplay", "training")
+        (f"GPU 0 {it}", Severity.INFO) for it in ("net", "search", "selfplay", "training", "memory")
     ]
     assert lines[1].message == "runs in CUDA kernels: 7,000 samples/s, 361,000 positions/s (95% of the net alone)"
     assert lines[2].message.startswith("97% busy: 370,000 positions/s, 1,400,000 games/h")
@@ -46,7 +46,6 @@ def test_a_healthy_gpu_passes():
         ({"net": {"search": {"trouble": "no PTX"}}}, {}, "GPU 0 search", "on the cores: no PTX; upgrade the NVIDIA"),
         ({"selfplay": {"fallback": "failed earlier"}}, {}, "GPU 0 search", "delete the folder /cache/tuning"),
         ({"training": {"fallback": "no graph"}}, {}, "GPU 0 training", "no graph"),
-        ({}, {"slots": 4}, "slots", "jobs.gpu_slots_per_device is 4"),
     ],
 )
 def test_a_slower_way_of_working_is_a_warning_with_a_remedy(changes, machine, check, words):
@@ -162,45 +161,18 @@ def test_a_machine_without_a_usable_gpu_says_why():
     assert not has_usable_gpu(GpuBenchmarkReport())
 
 
-SHARING = {
-    "selfplay": {"jobs": 1, "per_s": 20_000}, "training": {"jobs": 1, "busy_share": 0.95}, "training_share": 0.91,
-    "net_changes": 10, "growth_per_net_bytes": 0,
-}  # fmt: skip
-
-
 @pytest.mark.parametrize(
-    ("changes", "check", "level", "words"),
+    ("growth", "level", "words"),
     [
-        ({}, "sharing", Severity.INFO, "training runs at 91% of its speed alone, and the GPU is 95% busy"),
-        ({}, "memory", Severity.INFO, "grows by 0 MB per net (10 changes of net)"),
-        (
-            {"selfplay": {"jobs": 0, "trouble": "no job could start"}},
-            "sharing",
-            Severity.INFO,
-            "selfplay leaves the GPU",
-        ),
-        (
-            {"training_share": 0.08, "selfplay": {"jobs": 1, "per_s": 340_000}},
-            "sharing",
-            Severity.WARNING,
-            "does not yield",
-        ),
-        ({"training_share": 0.79}, "sharing", Severity.WARNING, "look for other programs"),
-        ({"training_share": None}, "sharing", Severity.WARNING, "too few steps"),
-        ({"training": {"busy_share": 0.8}}, "sharing", Severity.WARNING, "raise training.batch_size"),
-        (
-            {"selfplay": {"jobs": 1, "trouble": "a job ended: out of memory"}},
-            "sharing",
-            Severity.CRITICAL,
-            "out of memory",
-        ),
-        ({"growth_per_net_bytes": 86_000_000}, "memory", Severity.WARNING, "grows by 86 MB per net"),
-        ({"growth_per_net_bytes": None}, "memory", Severity.WARNING, "not measured"),
+        (0, Severity.INFO, "grows by 0 MB per net (5 changes of net)"),
+        (86_000_000, Severity.WARNING, "grows by 86 MB per net"),
+        (None, Severity.WARNING, "not measured"),
     ],
 )
-def test_sharing_and_memory_growth_are_reported(changes, check, level, words):
-    lines = {line.subject: line for line in assess_gpu_benchmark(found({"": {"sharing": SHARING | changes}}))}
-    line = lines.pop(f"GPU 0 {check}")
+def test_memory_growth_is_reported(growth, level, words):
+    report = found({"": {"net_changes": 5, "growth_per_net_bytes": growth}})
+    lines = {line.subject: line for line in assess_gpu_benchmark(report)}
+    line = lines.pop("GPU 0 memory")
     assert line.severity == level
     assert words in f"{line.message}; {line.remedy}"
     assert {other.severity for other in lines.values()} == {Severity.INFO}
@@ -214,7 +186,7 @@ def test_only_memory_that_most_nets_take_counts_as_growth(free_bytes, growth):
     assert memory_growth_per_net_swap(free_bytes) == growth
 
 
-def test_memory_that_paused_jobs_return_and_take_again_is_not_growth():
+def test_memory_that_jobs_return_and_take_again_is_not_growth():
     assert memory_growth_per_net_swap([100, 340, 280, 220]) == 0
     assert memory_growth_per_net_swap([200, 100, 340, 280, 220], skipped=2) == 0
     assert memory_growth_per_net_swap([100, 90, 80, 70, 70, 70], skipped=3) == 0
@@ -238,10 +210,10 @@ UNKNOWN_MEMORY = {"memory_bytes": None, "memory_free_bytes": None, "load_before"
         ({}, {"all_reduce": {"gpus": 2}}, []),
         ({}, {"all_reduce": {"gpus": 2, "error": "hung"}}, ["all-reduce"]),
         ({"net": {"trouble": "no CUDA"}}, {"all_reduce": {"gpus": 2, "error": "hung"}}, ["net"]),
-        ({"selfplay": {"trouble": "crashed", "busy_share": 0}, "": {"sharing": {}}}, {}, ["selfplay"]),
-        ({"training": {"trouble": "crashed"}, "": {"sharing": {}}}, {}, ["training"]),
+        ({"selfplay": {"trouble": "crashed", "busy_share": 0}}, {}, ["selfplay"]),
+        ({"training": {"trouble": "crashed"}}, {}, ["training"]),
         ({"net": {"precision": "fp32", "positions_per_s": {"fp32": 100, "bf16": 101}}}, {}, []),
-        ({"": {"sharing": {"training_share": 0.5, "growth_per_net_bytes": 1_000_000}}}, {}, []),
+        ({"": {"growth_per_net_bytes": 1_000_000}}, {}, []),
         ({"": {"programs": [{"pid": 7}], **UNKNOWN_MEMORY}}, {}, []),
         ({"": {"programs": [{"pid": 7, "memory_bytes": GB}]}}, {}, ["programs"]),
         ({"": {"load_before": 0.5}}, {}, ["programs"]),

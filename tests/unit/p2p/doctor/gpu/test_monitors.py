@@ -12,15 +12,14 @@ from tests.support.nodes.scripted_parts import threadless_with_monotonic
 
 DEVICE = {"event": "device", "device": "GPU-0"}
 PROGRESS = {"event": "progress"}
-STANDBY = {"event": "progress", "standby": 1}
 
 
 @pytest.mark.parametrize(
     ("reports", "is_computing"),
-    [([DEVICE, PROGRESS], True), ([DEVICE, STANDBY, PROGRESS], False), ([PROGRESS, STANDBY, DEVICE], False)],
+    [([DEVICE, PROGRESS], True), ([DEVICE], False), ([PROGRESS], False)],
 )
 @threadless_with_monotonic
-async def test_a_job_is_computing_once_it_has_reported_a_device_and_progress_since_standby(reports, is_computing):
+async def test_a_job_is_computing_once_it_has_reported_a_device_and_progress(reports, is_computing):
     async def stream():
         for report in reports:
             yield report
@@ -28,7 +27,6 @@ async def test_a_job_is_computing_once_it_has_reported_a_device_and_progress_sin
     monitor = JobMonitor("selfplay", SimpleNamespace(reports=stream, wait=lambda: asyncio.sleep(0)))
     await monitor.read_reports()
     assert monitor.is_computing == is_computing
-    assert monitor.gpu_uuid == ""
 
 
 @pytest.mark.parametrize(("since", "rate"), [(10, 20), (11, 30), (13, 0)])

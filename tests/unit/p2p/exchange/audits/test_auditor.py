@@ -1,7 +1,7 @@
 """An auditor reports what it finds in a guest's shards, and never blames the guest for its own problems."""
 
-from functools import partial
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -95,16 +95,9 @@ def test_a_hanging_audit_excludes_others_until_it_times_out(node):
     assert "did not finish" in node.run(hanging).error
 
 
-def test_an_audit_uses_the_usable_gpu_with_the_most_free_memory_and_frees_it(node, monkeypatch):
-    freed = []
-
-    async def close(gpus):
-        freed.extend(gpu.memory_free_bytes for gpu in gpus)
-
-    monkeypatch.setattr(auditor, "cuda_visible_devices", list)
-    monkeypatch.setattr(auditor, "ShardReaderProcess", lambda gpus: SimpleNamespace(close=partial(close, gpus)))
-    for free_bytes, trouble, exclusive in [(9, "hung", False), (8, "", True), (5, "", False), (None, "", False)]:
-        node.gpus.append(SimpleNamespace(memory_free_bytes=free_bytes, trouble=trouble, exclusive=exclusive))
+def test_an_audit_that_fails_closes_its_reader(node, monkeypatch):
+    reader = SimpleNamespace(close=AsyncMock())
+    monkeypatch.setattr(auditor, "ShardReaderProcess", lambda: reader)
     node.peers[RENTED].is_down = True
     assert audit(node) == AuditResult(error="peer: is down")
-    assert freed == [5]
+    reader.close.assert_awaited_once()
