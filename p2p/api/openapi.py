@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-import orjson
+import msgspec
 from pydantic import BaseModel, ValidationError
 from pydantic.json_schema import JsonSchemaMode, models_json_schema
 
@@ -34,7 +34,7 @@ ERROR_SCHEMA: dict[str, object] = {
 
 def openapi_json(routes: Sequence[Route] = ROUTES, title: str = TITLE, url: str | None = None) -> str:
     """Return the OpenAPI description as JSON."""
-    return orjson.dumps(build_openapi(routes, title, url), option=orjson.OPT_SORT_KEYS).decode()
+    return msgspec.json.encode(build_openapi(routes, title, url), order="sorted").decode()
 
 
 def build_openapi(routes: Sequence[Route] = ROUTES, title: str = TITLE, url: str | None = None) -> dict[str, object]:

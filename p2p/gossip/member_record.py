@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from enum import IntEnum
 from typing import NamedTuple
 
-import msgpack
+import msgspec
 
 from ringrift_core.errors import InvariantError
 
@@ -90,7 +90,7 @@ def sign_record(
     """Make and sign a record. It has as many of the addresses as fit in RECORD_BYTES_MAX."""
     location = metadata.addresses, metadata.reach
     status = metadata.health, metadata.cause, metadata.manifest, metadata.champions
-    content: bytes = msgpack.packb((node, *identity, left, *location, *status))
+    content = msgspec.msgpack.encode((node, *identity, left, *location, *status))
     if SIGNATURE_BYTES + len(content) > RECORD_BYTES_MAX and metadata.addresses:
         return sign_record(node, identity, replace(metadata, addresses=metadata.addresses[:-1]), sign, left=left)
 
@@ -112,7 +112,7 @@ def parse_record(wire: bytes) -> SignedRecord:
     if len(fields) != FIELDS:
         raise FrameError(f"invalid member record: it has {len(fields)} fields instead of {FIELDS}")
     node, epoch, incarnation, left, addresses, reach, health, cause, manifest, champions = fields
-    if type(addresses) is not tuple or len(addresses) > ADDRESSES_MAX:
+    if type(addresses) is not list or len(addresses) > ADDRESSES_MAX:
         raise FrameError("invalid member record: its address list is malformed or too long")
 
     metadata = NodeMetadata(
@@ -132,15 +132,12 @@ def has_valid_signature(record: SignedRecord, verify: Verify) -> bool:
     return verify(record.node, record.wire[SIGNATURE_BYTES:], record.wire[:SIGNATURE_BYTES])
 
 
-def unpack_array(content: bytes) -> tuple[object, ...]:
+def unpack_array(content: bytes) -> list[object]:
     """Decode a msgpack array from another node."""
     try:
-        value: object = msgpack.unpackb(content, use_list=False, max_ext_len=0, max_map_len=0)
-    except (ValueError, TypeError, RecursionError, msgpack.UnpackException) as error:
+        return msgspec.msgpack.decode(content, type=list)
+    except (ValueError, RecursionError) as error:
         raise FrameError(f"invalid msgpack: {error}"[:100]) from None
-    if type(value) is not tuple:
-        raise FrameError("expected an array")
-    return value
 
 
 def expect_uint(value: object, maximum: int = NUMBER_MAX) -> int:

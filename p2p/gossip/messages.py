@@ -6,7 +6,7 @@ Who sent a frame is known from its connection, so frames carry neither a sender 
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-import msgpack
+import msgspec
 
 from p2p.gossip.member_record import (
     NODE_BYTES_MAX,
@@ -112,19 +112,17 @@ LONG_ARRAY = b"\xdc"  # msgpack's marker of an array whose count follows in 2 by
 
 def encode_flat_message(message: Ping | Ack | PingReq | PingReqResult) -> bytes:
     """Encode a message without a list."""
-    packed: bytes = msgpack.packb((CODES[type(message)], *message))
-    return packed
+    return msgspec.msgpack.encode((CODES[type(message)], *message))
 
 
 def encode_bucket_digests(buckets: Iterable[int]) -> bytes:
     """Encode a `BucketDigests`."""
-    packed: bytes = msgpack.packb((SUMMARY, b"".join(bucket.to_bytes(BUCKET_BYTES) for bucket in buckets)))
-    return packed
+    return msgspec.msgpack.encode((SUMMARY, b"".join(bucket.to_bytes(BUCKET_BYTES) for bucket in buckets)))
 
 
 def encode_updates(updates: Iterable[MemberUpdate]) -> Iterator[bytes]:
     """Encode `UpdateBatch` in as many frames as it takes."""
-    packed = (msgpack.packb((node, *identity, *other_fields)) for node, identity, *other_fields in updates)
+    packed = (msgspec.msgpack.encode((node, *identity, *other_fields)) for node, identity, *other_fields in updates)
     for items in _split_into_frames(packed):
         yield _encode_list_frame(UPDATES, (), items)
 
@@ -136,7 +134,7 @@ def encode_versions(low: int, high: int, versions: Sequence[MemberVersion]) -> I
     """
     start = low
     sent = 0
-    packed = (msgpack.packb((version.node, *version.identity, version.dead)) for version in versions)
+    packed = (msgspec.msgpack.encode((version.node, *version.identity, version.dead)) for version in versions)
     for items in _split_into_frames(packed):
         sent += len(items)
         # A frame's range ends just before the first member of the next frame.
@@ -163,7 +161,7 @@ def _split_into_frames(packed: Iterable[bytes]) -> Iterator[Sequence[bytes]]:
 
 def _encode_list_frame(code: int, fields: Sequence[int], items: Sequence[bytes]) -> bytes:
     """Encode a message whose last field is an array of encoded items."""
-    header = bytes((SHORT_ARRAY + len(fields) + 2, code)) + b"".join(map(msgpack.packb, fields))
+    header = bytes((SHORT_ARRAY + len(fields) + 2, code)) + b"".join(map(msgspec.msgpack.encode, fields))
     return header + LONG_ARRAY + len(items).to_bytes(2) + b"".join(items)
 
 
@@ -183,12 +181,12 @@ def decode_frame(frame: bytes) -> Message:
             return PingReq(expect_uint(number), expect_str(target, NODE_BYTES_MAX))
         case (code, number, reached) if code == CODES[PingReqResult]:
             return PingReqResult(expect_uint(number), expect_bool(reached))
-        case (code, tuple(updates)) if code == UPDATES:
+        case (code, list(updates)) if code == UPDATES:
             return UpdateBatch(tuple(map(_decode_update, updates)))
         case (code, bytes(packed)) if code == SUMMARY and len(packed) == BUCKETS * BUCKET_BYTES:
             starts = range(0, len(packed), BUCKET_BYTES)
             return BucketDigests(tuple(int.from_bytes(packed[start : start + BUCKET_BYTES]) for start in starts))
-        case (code, low, high, tuple(versions)) if code == VERSIONS:
+        case (code, low, high, list(versions)) if code == VERSIONS:
             bounds = expect_uint(low, POSITION_MAX), expect_uint(high, POSITION_MAX)
             return MemberVersionsInRange(*bounds, tuple(map(_decode_version, versions)))
     raise FrameError("unknown message kind")
@@ -196,7 +194,7 @@ def decode_frame(frame: bytes) -> Message:
 
 def _decode_update(fields: object) -> MemberUpdate:
     match fields:
-        case (node, epoch, incarnation, status, tuple(suspecters), age_s, record) if len(suspecters) <= SUSPECTERS_MAX:
+        case (node, epoch, incarnation, status, list(suspecters), age_s, record) if len(suspecters) <= SUSPECTERS_MAX:
             return MemberUpdate(
                 expect_str(node, NODE_BYTES_MAX),
                 RecordVersion(expect_uint(epoch), expect_uint(incarnation)),

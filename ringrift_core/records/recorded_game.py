@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Annotated, Literal, get_args
 
-import orjson
+import msgspec
 from pydantic import Field, ValidationError, model_validator
 
 from ringrift_core.errors import StorageError
@@ -90,7 +90,7 @@ def write_game(path: Path, fields: Mapping[str, object]) -> None:
     make_folder(path.parent)
     temporary = path.with_name(f"{TEMP_PREFIX}{path.stem}")  # without the suffix, so that no reader takes it for a game
     try:
-        content = orjson.dumps(fields, option=orjson.OPT_NON_STR_KEYS)
+        content = msgspec.json.encode(fields)
         temporary.write_bytes(gzip.compress(content, compresslevel=3, mtime=0))
         temporary.replace(path)
     except OSError as error:

@@ -3,7 +3,7 @@
 from contextlib import suppress
 from itertools import pairwise
 
-import msgpack
+import msgspec
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
@@ -155,7 +155,7 @@ def test_no_bytes_do_harm(frame):
 @settings(max_examples=100 * SCALE)
 @given(st.integers(0, 7), st.lists(values, max_size=4))
 def test_no_values_do_harm(code, fields):
-    harmless(msgpack.packb([code, *fields]))
+    harmless(msgspec.msgpack.encode([code, *fields]))
 
 
 @settings(max_examples=100 * SCALE)

@@ -1,6 +1,6 @@
 """What a broken process may send to a raft process: taken as it is meant or refused, never else."""
 
-import msgpack
+import msgspec
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -61,7 +61,11 @@ def test_records_come_out_as_they_went_in_however_they_are_cut(orders, news, dat
         assert found == messages
 
 
-@given(st.binary(max_size=300) | VALUES.map(msgpack.packb) | st.lists(VALUES, max_size=9).map(msgpack.packb))
+@given(
+    st.binary(max_size=300)
+    | VALUES.map(msgspec.msgpack.encode)
+    | st.lists(VALUES, max_size=9).map(msgspec.msgpack.encode)
+)
 @settings(max_examples=60 * SCALE, deadline=None)
 def test_any_content_of_a_frame_is_a_record_or_refused(content):
     for table in (TO_RAFT, TO_CONTROL):

@@ -163,7 +163,7 @@ def test_every_module_is_used():
 
 def test_libraries_with_known_flaws_are_not_installed():
     """The latest versions with flaws that attackers can use; the doctor wants the same torch."""
-    flawed = {"aiohttp": "3.14.2", "asyncssh": "2.23.0", "cryptography": "46.0.6", "msgpack": "1.2.0", "torch": "2.9.1"}
+    flawed = {"aiohttp": "3.14.2", "asyncssh": "2.23.0", "cryptography": "46.0.6", "torch": "2.9.1"}
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     wanted = {it.name: it.specifier for it in map(Requirement, project["dependencies"])}
     pinned = {it.name: it.specifier for it in map(Requirement, (ROOT / "constraints.txt").read_text().splitlines()[1:])}

@@ -8,7 +8,7 @@ POST /play/ID/ply       {"text": "P 0,0 2", "changes": 1}
 import asyncio
 from functools import partial
 
-import orjson
+import msgspec
 from aiohttp import web
 
 from managers.audit.valid_ratings import with_valid_ratings
@@ -89,7 +89,7 @@ class LessonsReviewsApi:
         game_id = request.match_info["id"]
         response = await self._play.request("study", kind=kind, game=game_id)
         if response.status == 404:
-            recording = await asyncio.to_thread(orjson.loads, await self._games.fetch_recording(game_id))
+            recording = await asyncio.to_thread(msgspec.json.decode, await self._games.fetch_recording(game_id))
             if recording["winner"] is None:
                 raise RequestError("this game is still being played; try again when it is over", 409)
             plies = [ply["text"] for ply in recording["plies"]]
@@ -145,7 +145,7 @@ class HumanPlayApi:
 
     async def _fetch_recorded_prefix(self, start: RecordedPositionRef, key: ConfigKey) -> list[str]:
         """Return the plies of a recorded game before the position from which to play."""
-        recording = await asyncio.to_thread(orjson.loads, await self._games.fetch_recording(start.id))
+        recording = await asyncio.to_thread(msgspec.json.decode, await self._games.fetch_recording(start.id))
         if recording["game"] != str(key):
             raise RequestError(f"{start.id} is a game of {recording['game']}, not of {key}")
         if start.ply > len(recording["plies"]):

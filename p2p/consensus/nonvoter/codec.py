@@ -12,9 +12,8 @@ Invalid or oversized data raises ValueError.
 import zlib
 from dataclasses import dataclass
 
-import msgpack
-
 from managers.log.log_format import RECORD_BYTES_MAX, SNAPSHOT_BYTES_MAX
+from p2p.consensus.raft.log_codec import expect_bytes, pack_msgpack, unpack_msgpack
 
 CONTENT_BYTES_MAX = 4 << 20  # size limit of the records, or the snapshot part, in one response
 SPARE_BYTES = RECORD_BYTES_MAX + (64 << 10)  # room for one record beyond the limit, and for the encoding
@@ -48,13 +47,13 @@ class WatchSnapshotChunk:
 def encode_response(response: RecordBatch | WatchSnapshotChunk) -> bytes:
     """Encode a response."""
     if isinstance(response, RecordBatch):
-        return bytes(msgpack.packb([RECORDS, response.first, list(response.payloads)]))
-    return bytes(msgpack.packb([SNAPSHOT, response.version, response.total, response.offset, response.content]))
+        return pack_msgpack([RECORDS, response.first, response.payloads])
+    return pack_msgpack([SNAPSHOT, response.version, response.total, response.offset, response.content])
 
 
 def compress_response(content: bytes) -> bytes:
     """Compress an encoded response, unless that would make it longer."""
-    compressed = bytes(msgpack.packb([COMPRESSED, zlib.compress(content)]))
+    compressed = pack_msgpack([COMPRESSED, zlib.compress(content)])
     return min(content, compressed, key=len)
 
 
@@ -62,19 +61,19 @@ def decode_response(content: bytes) -> RecordBatch | WatchSnapshotChunk:
     """Decode a response."""
     if len(content) > RESPONSE_BYTES_MAX:
         raise ValueError("the voter's response exceeds the size limit")
-    fields = msgpack.unpackb(content, strict_map_key=True)
+    fields = unpack_msgpack(content)
     match fields:
         case [kind, bytes() as compressed] if kind == COMPRESSED:
-            fields = msgpack.unpackb(_decompress(compressed), strict_map_key=True)
+            fields = unpack_msgpack(_decompress(compressed))
 
     match fields:
         case [kind, first, list() as payloads] if kind == RECORDS and len(payloads) <= RECORDS_MAX:
             return RecordBatch(
-                _expect_uint(first), tuple(_expect_bytes(payload, RECORD_BYTES_MAX) for payload in payloads)
+                _expect_uint(first), tuple(expect_bytes(payload, RECORD_BYTES_MAX) for payload in payloads)
             )
         case [kind, version, total, offset, chunk] if kind == SNAPSHOT:
             position = _expect_uint(version), _expect_uint(total), _expect_uint(offset)
-            part = WatchSnapshotChunk(*position, _expect_bytes(chunk, CONTENT_BYTES_MAX))
+            part = WatchSnapshotChunk(*position, expect_bytes(chunk, CONTENT_BYTES_MAX))
             if part.total > STATE_BYTES_MAX or part.offset + len(part.content) > part.total:
                 raise ValueError("invalid response: the snapshot is too large, or a part extends past its end")
             return part
@@ -96,10 +95,4 @@ def _decompress(compressed: bytes) -> bytes:
 def _expect_uint(value: object) -> int:
     if type(value) is not int or not 0 <= value <= VERSION_MAX:
         raise ValueError("expected a number")
-    return value
-
-
-def _expect_bytes(value: object, size_max: int) -> bytes:
-    if not isinstance(value, bytes) or len(value) > size_max:
-        raise ValueError("invalid response: a field is too large or is not binary data")
     return value

@@ -1,17 +1,16 @@
 """The messages between the control process and the raft process, and their encoding on the socketpair.
 
-A frame is a length and a msgpack array: the number of the message in the table of its direction, then its fields in
-order. A message is accepted only with exactly its fields, of exactly their types. Snapshots travel in parts.
+A frame is a length and a msgpack array: the number of the message in the table of its direction, then the message.
+Snapshots travel in parts.
 """
 
 import struct
-import types
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import astuple, dataclass, fields
-from enum import Enum, StrEnum
-from typing import get_args, get_origin, get_type_hints
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Annotated, get_args
 
-import msgpack
+import msgspec
 
 from p2p.consensus.raft.effects import PayloadsCommitted, ProposalFailed, SnapshotRequested, VoterDiverged, VoterStatus
 from p2p.consensus.raft.snapshot import STATE_BYTES_MAX
@@ -21,8 +20,6 @@ LENGTH = struct.Struct(">I")
 FRAME_BYTES_MAX = 8 << 20
 PART_BYTES = 1 << 20  # how much of a snapshot one frame carries
 PAYLOADS_BYTES_MAX = 4 << 20  # applied payloads in one frame, unless there is only one
-TEXT_CHARS_MAX = 10_000
-INT_MAX = (1 << 63) - 1
 
 
 class InvalidPipeMessageError(RingriftError):
@@ -249,7 +246,7 @@ class SnapshotAssembler:
 
 def encode_message(message: Message) -> bytes:
     """Encode a message as a frame."""
-    packed: bytes = msgpack.packb((CODES[type(message)], *astuple(message)))
+    packed = msgspec.msgpack.encode((CODES[type(message)], message))
     if len(packed) > FRAME_BYTES_MAX:
         raise InvalidPipeMessageError(
             f"{type(message).__name__} of {len(packed)} bytes is too large; the maximum is {FRAME_BYTES_MAX}"
@@ -260,13 +257,9 @@ def encode_message(message: Message) -> bytes:
 def decode_message[M](content: bytes, table: Sequence[type[M]]) -> M:
     """Decode the content of a frame. Raises InvalidPipeMessageError unless it is a message of that direction."""
     try:
-        record: object = msgpack.unpackb(content, use_list=False, max_ext_len=0)
-        if not isinstance(record, tuple) or type(record[0]) is not int:
-            raise InvalidPipeMessageError(
-                "received an invalid record on the pipe between the control and raft processes"
-            )
-        return _decode_dataclass(table[_expect_uint(record[0])], record[1:])
-    except (ValueError, TypeError, IndexError, RecursionError, msgpack.UnpackException) as error:
+        code, message = msgspec.msgpack.decode(content, type=tuple[Annotated[int, msgspec.Meta(ge=0)], msgspec.Raw])
+        return msgspec.msgpack.decode(message, type=table[code])
+    except (ValueError, IndexError, RecursionError) as error:
         raise InvalidPipeMessageError(
             f"received an invalid record on the pipe between the control and raft processes: {error}"[:200]
         ) from None
@@ -294,37 +287,3 @@ def split_committed(applied: PayloadsCommitted) -> Iterator[PayloadsCommitted]:
         size += len(payload)
     if payloads:
         yield PayloadsCommitted(version, tuple(payloads))
-
-
-def _decode_dataclass[M](kind: type[M], values: tuple[object, ...]) -> M:
-    names = [field.name for field in fields(kind)]  # type: ignore[arg-type] # all of a table are dataclasses
-    if len(values) != len(names):
-        raise ValueError(f"{kind.__name__} of {len(values)} fields")
-    hints = HINTS[kind]
-    return kind(*(_decode_field(hints[name], value) for name, value in zip(names, values, strict=True)))
-
-
-def _decode_field(hint: object, value: object) -> object:
-    """Return the value as the type that the hint names. Raises ValueError if it does not match."""
-    if get_origin(hint) is tuple and isinstance(value, tuple):
-        return tuple(_decode_field(get_args(hint)[0], element) for element in value)
-    if get_origin(hint) is types.UnionType:
-        return None if value is None else _decode_field(get_args(hint)[0], value)
-    if isinstance(hint, type) and hint in HINTS and isinstance(value, tuple):
-        return _decode_dataclass(hint, value)
-    if isinstance(hint, type) and issubclass(hint, Enum):
-        return hint(value)
-    if type(value) is not hint:
-        raise ValueError(f"{type(value).__name__} in the place of {hint}")
-    if isinstance(value, str) and len(value) > TEXT_CHARS_MAX:
-        raise ValueError("a string in the message is too long")
-    return _expect_uint(value) if type(value) is int else value
-
-
-def _expect_uint(value: int) -> int:
-    if not 0 <= value <= INT_MAX:
-        raise ValueError("a number in the message is out of range")
-    return value
-
-
-HINTS: dict[type, dict[str, object]] = {kind: get_type_hints(kind) for kind in (*TO_RAFT, *TO_CONTROL, RaftPeer)}

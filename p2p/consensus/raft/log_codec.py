@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-import msgpack
+import msgspec
 
 from ringrift_core.errors import InvariantError
 
@@ -46,12 +46,15 @@ def entry_term(entry: LogEntry) -> int:
 
 def pack_msgpack(value: object) -> bytes:
     """Encode plain values."""
-    return bytes(msgpack.packb(value))
+    return msgspec.msgpack.encode(value)
 
 
 def unpack_msgpack(content: bytes) -> object:
     """Decode plain values: lists, ints, bools, texts, bytes, None."""
-    return msgpack.unpackb(content, strict_map_key=True)
+    try:
+        return msgspec.msgpack.decode(content)
+    except RecursionError:
+        raise ValueError("the data is nested too deeply") from None
 
 
 def encode_payloads(payloads: Sequence[bytes]) -> bytes:

@@ -2,9 +2,6 @@
 
 A body is checked before its handler runs: size, time, JSON syntax and nesting depth. The depth is counted without
 recursion, before the JSON is parsed.
-
-Records are written by pydantic's own serializer, which is faster than converting them for orjson. orjson writes what is
-large and not a record: the OpenAPI description and recorded games.
 """
 
 import asyncio

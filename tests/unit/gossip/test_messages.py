@@ -1,6 +1,6 @@
 """Each field of a gossip frame and of a member record is validated."""
 
-import msgpack
+import msgspec
 import pytest
 
 from p2p.gossip.member_record import RECORD_BYTES_MAX, SIGNATURE_BYTES, FrameError, RecordVersion, parse_record
@@ -18,7 +18,7 @@ from p2p.gossip.neighbour_rings import POSITION_MAX, first_ring_position
 from ringrift_core.errors import InvariantError
 from tests.unit.gossip.scripted_peers import record
 
-FIELDS = msgpack.unpackb(record("a").wire[SIGNATURE_BYTES:])
+FIELDS = msgspec.msgpack.decode(record("a").wire[SIGNATURE_BYTES:])
 
 
 @pytest.mark.parametrize(
@@ -37,13 +37,13 @@ def test_a_record_with_an_invalid_field_is_refused(index, values):
     for value in values:
         fields = [*FIELDS[:index], value, *FIELDS[index + 1 :]]
         with pytest.raises(FrameError):
-            parse_record(bytes(SIGNATURE_BYTES) + msgpack.packb(fields))
+            parse_record(bytes(SIGNATURE_BYTES) + msgspec.msgpack.encode(fields))
 
 
 @pytest.mark.parametrize("content", [FIELDS[:-1], [*FIELDS, 0], 7])
 def test_a_record_must_be_an_array_of_all_fields(content):
     with pytest.raises(FrameError):
-        parse_record(bytes(SIGNATURE_BYTES) + msgpack.packb(content))
+        parse_record(bytes(SIGNATURE_BYTES) + msgspec.msgpack.encode(content))
 
 
 def test_a_node_signs_only_what_others_accept():
@@ -65,7 +65,7 @@ def test_a_node_signs_only_what_others_accept():
 )
 def test_a_malformed_or_oversized_frame_is_refused(fields):
     with pytest.raises(FrameError):
-        decode_frame(msgpack.packb(fields))
+        decode_frame(msgspec.msgpack.encode(fields))
 
 
 def test_a_long_list_is_split_into_adjacent_ranges_and_a_long_request_stays_a_request():

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
 
-import msgpack
+import msgspec
 import pytest
 
 from managers.log.local_consensus import LocalConsensus
@@ -139,17 +139,17 @@ def test_a_snapshot_is_sent_compressed():
             return await calls.request("v", "GET", "/cluster/watch", timeout_s=DEADLINE_S, bytes_max=1 << 20)
 
     content = asyncio.run(body())
-    assert msgpack.unpackb(content)[0] == COMPRESSED
+    assert msgspec.msgpack.decode(content)[0] == COMPRESSED
     assert decode_response(content).version == 3
 
 
 def test_a_compressed_response_that_is_damaged_nested_or_too_large_is_refused():
-    sound = zlib.compress(msgpack.packb([1, 1, []]))
-    nested, large = msgpack.packb([COMPRESSED, sound]), msgpack.packb([1, 1, [bytes(1000)] * 9000])
+    sound = zlib.compress(msgspec.msgpack.encode([1, 1, []]))
+    nested, large = msgspec.msgpack.encode([COMPRESSED, sound]), msgspec.msgpack.encode([1, 1, [bytes(1000)] * 9000])
     assert decode_response(nested).first == 1
     for content in (b"junk", sound[:-2], zlib.compress(nested), zlib.compress(large)):
         with pytest.raises(ValueError, match="invalid response"):
-            decode_response(msgpack.packb([COMPRESSED, content]))
+            decode_response(msgspec.msgpack.encode([COMPRESSED, content]))
 
 
 class IdleVoter:
