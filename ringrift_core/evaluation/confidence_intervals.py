@@ -4,19 +4,14 @@ The intervals assume a number of games that was fixed beforehand; after a test t
 """
 
 from collections.abc import Sequence
-from functools import lru_cache
-from math import atan, exp, lgamma, pi, sqrt, tan
-from statistics import NormalDist
+from math import sqrt
 
 import numpy as np
-from numpy.polynomial.legendre import leggauss
 
 from ringrift_core.errors import InvalidArgumentError
 
 CONFIDENCE = 0.95
 Z = 1.959964  # two-sided quantile of the normal distribution for CONFIDENCE
-QUADRATURE_POINTS = 32
-NEWTON_STEPS = 20  # enough for probabilities up to 0.9999
 
 
 def clopper_pearson(won: int, games: int, confidence: float = CONFIDENCE) -> tuple[float, float]:
@@ -62,21 +57,11 @@ def wilson_interval(mean: float, games: float, freedom: float, confidence: float
     return max(0.0, middle - half_width), min(1.0, middle + half_width)
 
 
-@lru_cache(maxsize=4096)
 def student_quantile(probability: float, freedom: float) -> float:
-    """Return a quantile of Student's t distribution, without loading scipy."""
-    # With t = sqrt(freedom) * tan(angle), the density of the angle is scale * cos(angle) ** (freedom - 1).
-    scale = exp(lgamma((freedom + 1) / 2) - lgamma(freedom / 2)) / sqrt(pi)
-    points, weights = leggauss(QUADRATURE_POINTS)
+    """Return a quantile of Student's t distribution."""
+    from scipy.special import stdtrit  # noqa: PLC0415 - nodes import this module, and few of them need scipy
 
-    # Newton's method starts at the normal quantile. The density falls from there on, so no step overshoots.
-    angle = atan(NormalDist().inv_cdf(probability) / sqrt(freedom))
-    for _ in range(NEWTON_STEPS):
-        densities = scale * np.cos(angle * (points + 1) / 2) ** (freedom - 1)
-        cumulative = 0.5 + angle / 2 * float(weights @ densities)
-        slope = scale * float(np.cos(angle)) ** (freedom - 1)
-        angle += (probability - cumulative) / slope
-    return sqrt(freedom) * tan(angle)
+    return float(stdtrit(freedom, probability))
 
 
 def design_effect(counts: Sequence[int]) -> float:

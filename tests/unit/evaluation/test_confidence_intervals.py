@@ -2,10 +2,9 @@
 
 import numpy as np
 import pytest
-from scipy.special import stdtrit
 
 from ringrift_core.errors import RulesError
-from ringrift_core.evaluation.confidence_intervals import block_win_rate_interval, clopper_pearson, student_quantile
+from ringrift_core.evaluation.confidence_intervals import block_win_rate_interval, clopper_pearson
 
 
 def test_clopper_pearson_to_the_digit():
@@ -55,11 +54,3 @@ def test_intervals_hold_the_truth_19_times_of_20(chances):
     drawn = np.random.default_rng(2).multinomial(60, chances, 1000)
     held = sum(bool(low <= share <= high) for low, high in map(block_win_rate_interval, drawn.tolist()))
     assert clopper_pearson(held, 1000, 0.98)[1] >= 0.95
-
-
-@pytest.mark.parametrize("freedom", [1, 2, 3, 7, 63, 500, 500_000])
-def test_student_quantiles_agree_with_scipy(freedom):
-    """Stored gauntlets are verified by recomputing their intervals, whose width shrinks with the number of games."""
-    for probability in (0.025, 0.8, 0.975, 0.997):
-        expected = stdtrit(freedom, probability)
-        assert student_quantile(probability, freedom) == pytest.approx(expected, rel=1e-10 * freedom**0.5)
