@@ -190,7 +190,7 @@ async def grown(group: RaftGroup, caplog: pytest.LogCaptureFixture) -> None:
         assert read_back[:1] == [b"x"]
         with group.wrong_key("b"):
             async with group.consensus("b", "ab") as impostor:
-                await until(lambda: "b: its key does not match" in caplog.text)
+                await until(lambda: "the key does not match the member record of b" in caplog.text)
                 assert (first.connected_peers, impostor.version) == ((), 0)
                 with pytest.raises(RulesError, match="is not connected"):
                     await first.add_voter("b")

@@ -6,7 +6,7 @@ from contextlib import suppress
 from random import Random
 from typing import Any
 
-import msgpack
+import msgspec
 import numpy as np
 from pydantic import BaseModel, ValidationError
 
@@ -284,7 +284,7 @@ def frames(rng: Random, node: str, sign: Callable[[str, bytes], bytes]) -> Itera
 
     while True:
         epoch, incarnation, about = number(1), number(1), rng.choice((node, node, "v", "h", "x" * 200, "", "nobody"))
-        record = msgpack.packb(
+        record = msgspec.msgpack.encode(
             (about, epoch, incarnation, rng.choice((False, True)), rng.choice(((), ("w:1",) * 8, ("x" * 300,))),
              number(0), number(0), rng.choice(("", "disk", "x" * 99)), b"", b"")
         )  # fmt: skip
@@ -298,7 +298,7 @@ def frames(rng: Random, node: str, sign: Callable[[str, bytes], bytes]) -> Itera
             number(0),
             rng.choice((sign(node, record) + record, b"")),
         )
-        yield msgpack.packb(
+        yield msgspec.msgpack.encode(
             rng.choice(
                 (
                     (0, number(1), number(5)), (1, number(1), number(5)), (2, number(1), about), (3, number(1), True),

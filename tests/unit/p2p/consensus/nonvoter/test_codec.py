@@ -42,7 +42,7 @@ def test_a_malformed_response_is_refused():
 @pytest.mark.parametrize("limit", ["RESPONSE_BYTES_MAX", "RECORDS_MAX", "RECORD_BYTES_MAX"])
 def test_a_response_beyond_a_limit_is_refused(monkeypatch, limit):
     monkeypatch.setattr(codec, limit, 1)
-    with pytest.raises(ValueError, match="response|size limit"):
+    with pytest.raises(ValueError, match=r"response|size limit"):
         decode_response(encode_response(BATCH))
 
 
