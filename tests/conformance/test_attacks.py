@@ -247,14 +247,14 @@ ATTACKS: dict[str, tuple[Attack, int, str]] = {
     "broken chunks, later": (send(CHUNKED, b"zz\r\n"), 408, "slow_body"),
     "broken chunks of a stranger": (send(CHUNKED.replace(b"Bearer a", b"Bearer b"), b"zz\r\n"), 401, "wrong_token"),
     "body broken off": (broken_off, 0, "bad_body"),
-    "long header": (
-        send(b"GET / HTTP/1.1\r\nHost: localhost\r\nX: ", b"y" * 70_000, b"\r\n\r\n"), 431, "headers_too_large",
-    ),
+    "long header": (send(b"GET / HTTP/1.1\r\nHost: localhost\r\nX: ", b"y" * 33_000, b"\r\n\r\n"), 400, "no_http"),
+    "many long headers": (send(b"GET / HTTP/1.1\r\n" + (b"X: " + b"y" * 8000 + b"\r\n") * 9), 0, "headers_too_large"),
     "two lengths": (send(HEAD + b"Content-Length: 1\r\nContent-Length: 2\r\n\r\n{}"), 400, "no_http"),
 }  # fmt: skip
 
 
-UNANSWERED = {"slow_headers": 408, "bad_body": 400}  # what the log says where the connection is gone
+# What the log says where the connection is gone.
+UNANSWERED = {"slow_headers": 408, "bad_body": 400, "headers_too_large": 431}
 
 
 @pytest.mark.parametrize("name", ATTACKS)

@@ -1,7 +1,7 @@
 """Sends requests over connections of http.client and waits for the responses.
 
-For commands and scripts, which start faster without aiohttp. http.client follows no redirects and uses no proxies, so a
-token reaches only the addressed node.
+For commands and scripts, which start faster without aiohttp; httpx would add half to their start-up time. http.client
+follows no redirects and uses no proxies, so a token reaches only the addressed node.
 """
 
 import json

@@ -17,14 +17,12 @@ The time for a request's body is limited in json_io.py. A handler's run time is 
 """
 
 import asyncio
-import json
 import logging
 import resource
 import socket
 import ssl
 from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
-from http import HTTPStatus
 from types import TracebackType
 from typing import Self
 
@@ -43,10 +41,9 @@ from p2p.transport.tls import https_required
 
 RECEIVED_BYTES_MAX = 4096  # bytes read from a connection at once; as one-byte HTTP chunks they take some 5 ms to parse
 LARGE_BODY_BUFFER_BYTES = 1 << 18  # bytes read at once of a large body that is not chunked
-# Size limit of a request's line and headers together. Browsers send all cookies of the site, and nginx passes on up to
-# 32 KiB in up to 1,000 headers.
-HEADERS_BYTES_MAX = 64 << 10
-HEADERS_MAX = 1024
+HEADER_BYTES_MAX = 32 << 10  # browsers send all cookies of a site in one header, and nginx passes on this much
+# aiohttp limits each request, but queues 32 of them: without this limit, one connection took 58 MB of memory.
+UNHANDLED_BYTES_MAX = 64 << 10
 LINGERING_S = 2.0  # how long a client may keep sending after its response is ready
 # aiohttp's idle timeout is this multiple of ours, so that ours, which know of slow readers, expire first.
 KEEPALIVE_FACTOR = 2
@@ -58,9 +55,6 @@ REVOCATION_CHECK_S = 1.0  # how often to check whether the credentials of open c
 TLS_FIRST_BYTE = b"\x16"  # the first byte of a TLS connection (RFC 8446, 5.1)
 NO_TARGET = "*"  # logged in place of the method and the path, which a refused connection lacks
 IDLE = "idle"  # names the timer between two requests
-HEADERS_TOO_LARGE = Refusal(
-    "headers_too_large", 431, f"the request's headers exceed {HEADERS_BYTES_MAX >> 10} KiB; delete this site's cookies"
-)
 
 logger = logging.getLogger(__name__)
 
@@ -77,9 +71,7 @@ def create_limited_runner(app: web.Application, limits: ConnectionLimits, refusa
         keepalive_timeout=(limits.idle_s + limits.headers_s) * KEEPALIVE_FACTOR,
         lingering_time=min(LINGERING_S, limits.headers_s / 2),
         auto_decompress=False,
-        max_line_size=HEADERS_BYTES_MAX,
-        max_field_size=HEADERS_BYTES_MAX,
-        max_headers=HEADERS_MAX,
+        max_field_size=HEADER_BYTES_MAX,
         logger=_create_aiohttp_logger(refusals),
     )
 
@@ -265,8 +257,7 @@ async def _wait_until_readable(connection: socket.socket) -> None:
 class TimeoutProtocol(asyncio.BufferedProtocol):
     """Wraps aiohttp's protocol, and closes the connection if the client makes no progress in time.
 
-    It receives into its own small buffer, so that a client that sends a lot does not hold up the others. It also limits
-    the total size of a request's headers, where aiohttp limits only each line.
+    It receives into its own small buffer, so that a client that sends a lot does not hold up the others.
     """
 
     def __init__(self, inner: asyncio.Protocol, limits: ConnectionLimits, refusals: RefusalLog) -> None:
@@ -278,9 +269,7 @@ class TimeoutProtocol(asyncio.BufferedProtocol):
         self._timers: dict[str, asyncio.TimerHandle] = {}  # by the code of the refusal
         self._has_partial_request = False  # a part of the next request has come
         self._body: StreamReader | None = None  # that of the latest request
-        self._is_chunked = False  # such a body may end in trailers
-        self._body_bytes = 0  # how much of it had come at the previous read
-        self._header_bytes = 0  # bytes received since a request began or its body grew
+        self._unhandled_bytes = 0  # received outside of a body since the latest request began
         self.is_member = False  # a member has signed a request, so the connection may carry a WebSocket
         self.started = False
         self.slot = ConnectionSlot("")
@@ -313,45 +302,19 @@ class TimeoutProtocol(asyncio.BufferedProtocol):
 
     def buffer_updated(self, nbytes: int) -> None:
         """Called by asyncio when bytes have come into the buffer."""
-        if self._header_bytes > HEADERS_BYTES_MAX:
-            return  # the request is refused
-
         # A refused request's body may still arrive after its response. Anything else begins the next request.
         is_in_body = self._body is not None and not self._body.is_eof()
         if not is_in_body:
             self._has_partial_request = True
+            self._unhandled_bytes += nbytes
             if IDLE in self._timers:
                 self._cancel_timeout(IDLE)
                 self._start_timeout("slow_headers", self._limits.headers_s)
 
-        if not self.is_member and (self._is_chunked or not is_in_body):
-            self._count_header_bytes(nbytes)
-        if self._header_bytes > HEADERS_BYTES_MAX:
-            self._refuse_large_headers()
+        if self._unhandled_bytes > UNHANDLED_BYTES_MAX and not self.is_member:
+            self._abort_connection("headers_too_large", 431)
         else:
             self._inner.data_received(bytes(self._buffer[:nbytes]))
-
-    def _count_header_bytes(self, nbytes: int) -> None:
-        """Count what is not part of a body: headers, also those of a pipelined request, and trailers."""
-        body_bytes = 0 if self._body is None else self._body.total_bytes
-        if body_bytes > self._body_bytes:
-            self._body_bytes = body_bytes
-            self._header_bytes = 0
-        else:
-            self._header_bytes += nbytes
-
-    def _refuse_large_headers(self) -> None:
-        assert self._transport is not None, "bytes have just come"
-        self._log_refusal(HEADERS_TOO_LARGE)
-        if self.slot.busy:
-            self._transport.abort()
-            return
-
-        # Closing at once would reset the connection before a client that is still sending has read the response.
-        self._transport.write(_encode_refusal(HEADERS_TOO_LARGE))
-        self._has_partial_request = False
-        self._cancel_timeout("slow_headers")
-        self._start_timeout("slow_headers", LINGERING_S)
 
     def eof_received(self) -> bool | None:
         """Called by asyncio when the client sends no more."""
@@ -367,13 +330,11 @@ class TimeoutProtocol(asyncio.BufferedProtocol):
         self._cancel_timeout("slow_reader")
         self._inner.resume_writing()
 
-    def on_request_start(self, body: StreamReader, *, is_chunked: bool) -> None:
+    def on_request_start(self, body: StreamReader) -> None:
         """Cancel the timeout for a request's headers, which have all arrived. json_io.py limits the body's time."""
         self.slot.busy = True
         self._body = body
-        self._is_chunked = is_chunked
-        self._body_bytes = 0
-        self._header_bytes = 0
+        self._unhandled_bytes = 0
         self._cancel_timeout(IDLE)
         self._cancel_timeout("slow_headers")
 
@@ -407,26 +368,18 @@ class TimeoutProtocol(asyncio.BufferedProtocol):
         if left_s > 0:
             self._timers[code] = loop.call_later(left_s, self._on_timeout, code, limit_s)
         else:
-            self._abort_connection(code)
+            self._abort_connection(code, 408)
 
-    def _abort_connection(self, code: str) -> None:
+    def _abort_connection(self, code: str, status: int) -> None:
         if self._transport is None:
             return
         if self._has_partial_request or self.slot.busy:
-            self._log_refusal(Refusal(code, 408, code))
+            self._log_refusal(Refusal(code, status, code))
         self._transport.abort()
 
     def _log_refusal(self, refusal: Refusal) -> None:
         assert self._transport is not None, "the connection is open"
         self._refusals.record(refusal, NO_TARGET, NO_TARGET, get_ip_address(self._transport, "peername"))
-
-
-def _encode_refusal(refusal: Refusal) -> bytes:
-    """Return a whole HTTP response, for a request that never reaches aiohttp."""
-    body = json.dumps({"error": {"code": refusal.code, "message": refusal.message, "details": {}}})
-    status = f"{refusal.status} {HTTPStatus(refusal.status).phrase}"
-    headers = f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\nConnection: close"
-    return f"HTTP/1.1 {status}\r\n{headers}\r\n\r\n{body}".encode()
 
 
 def record_connection_auth(
@@ -507,7 +460,7 @@ def _install_request_hooks(server: web.Server) -> None:
         connection = None if request.transport is None else request.transport.get_protocol()
         if not isinstance(connection, TimeoutProtocol):
             return await handle(request)
-        connection.on_request_start(request.content, is_chunked=request.content_length is None)
+        connection.on_request_start(request.content)
         try:
             return await handle(request)
         finally:

@@ -285,7 +285,7 @@ def test_whoever_reaches_the_unix_socket_is_admin_unless_it_is_forwarded(tmp_pat
 def test_a_connection_that_is_gone_is_left_alone():
     watched = TimeoutProtocol(asyncio.Protocol(), LIMITS, RefusalLog(lambda: 0.0))
     watched.on_request_end()
-    watched._abort_connection("slow_headers")
+    watched._abort_connection("slow_headers", 408)
     assert not watched.started
 
 
@@ -389,11 +389,11 @@ def test_a_connection_is_closed_when_its_client_makes_no_progress(steps, aborted
         protocol = transport.protocol
         sent_at = [0]
         protocol.sent_s = lambda: sent_at[-1]
-        body = SimpleNamespace(total_bytes=0, is_eof=lambda: "body" not in steps)
+        body = SimpleNamespace(is_eof=lambda: "body" not in steps)
         actions = {
             "receive": lambda: protocol.buffer_updated(1),
             "body": lambda: protocol.buffer_updated(1),
-            "start": lambda: protocol.on_request_start(body, is_chunked=True),
+            "start": lambda: protocol.on_request_start(body),
             "end": protocol.on_request_end,
             "pause": protocol.pause_writing,
             "resume": protocol.resume_writing,
@@ -419,13 +419,13 @@ def test_the_time_limits_are_no_shorter_than_those_of_web_servers():
     ("target", "headers", "status"),
     [
         ("/health", f"Cookie: {'site=' + 'a' * 32_000}\r\n", 200),  # nginx joins the cookies of HTTP/2
-        ("/health", "X-Site: a\r\n" * 900, 200),
+        ("/health", "X-Site: a\r\n" * 100, 200),
         (f"/health?{'a' * 8000}", "", 200),
-        ("/health", f"X-Site: {'a' * 8000}\r\n" * 9, 431),
+        ("/health", f"Cookie: {'a' * 33_000}\r\n", 400),
     ],
     ids=["cookies", "many", "query", "too large"],
 )
-def test_headers_that_nginx_passes_on_are_accepted_but_their_total_is_limited(target, headers, status):
+def test_headers_that_nginx_passes_on_are_accepted_up_to_a_limit(target, headers, status):
     async def run():
         async with guarded_node() as node:
             head = f"GET {target} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{headers}\r\n"
@@ -435,16 +435,15 @@ def test_headers_that_nginx_passes_on_are_accepted_but_their_total_is_limited(ta
 
 
 @pytest.mark.parametrize(
-    ("source", "is_aborted"), [("body", False), ("member's WebSocket", False), ("trailers or pipelined headers", True)]
+    ("source", "is_aborted"), [("body", False), ("member's WebSocket", False), ("pipelined headers", True)]
 )
 def test_only_a_body_or_a_member_may_send_much_during_a_request(source, is_aborted):
     async def run():
         transport = FakeTransport()
-        body = SimpleNamespace(total_bytes=0, is_eof=lambda: False)
-        transport.protocol.on_request_start(body, is_chunked=True)
+        body = SimpleNamespace(is_eof=lambda: source != "body")
+        transport.protocol.on_request_start(body)
         record_connection_auth(transport, known=True, is_valid=bool, member="a" if "member" in source else None)
         for _ in range(100):
-            body.total_bytes += source == "body"
             transport.protocol.buffer_updated(RECEIVED_BYTES_MAX)
         return transport.aborted_at is not None
 
