@@ -10,7 +10,7 @@ import numpy as np
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game import Game
-from ringrift_core.incompatible_data import reject_original_data
+from ringrift_core.original_data import is_original_samples
 from ringrift_core.selfplay import shard_check
 from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING
 from ringrift_core.selfplay.shard_files import list_abandoned_files, list_shard_paths
@@ -31,7 +31,6 @@ NAME_WIDTH_MAX = 40
 def list_shards(folder: Path | list[Path], now_s: float, write: Write, *, as_json: bool) -> None:
     """List all shards, also those with a bad manifest, and then the files that killed writers left."""
     folders = [folder] if isinstance(folder, Path) else folder
-    reject_original_data([path for path in folders if not path.is_dir()])
     shards = {path.name: path for parent in folders for path in list_shard_paths(parent)}
     rows = [_listing_row(path) for path in shards.values()]
     unfinished = [str(path) for parent in folders for path in list_abandoned_files(parent, now_s)]
@@ -87,7 +86,6 @@ def check_shards(paths: list[Path], now_s: float, write: Write, *, move: bool, a
     checks = [_check_shard_or_folder(path, now_s) for path in paths]
     verdicts = [verdict for check in checks for verdict in check.verdicts]
     if not verdicts:
-        reject_original_data(paths)
         raise StorageError(f"no shard in {', '.join(map(str, paths))}")
 
     quarantine_paths = {}
@@ -112,9 +110,10 @@ def check_shards(paths: list[Path], now_s: float, write: Write, *, move: bool, a
 def _check_shard_or_folder(path: Path, now_s: float) -> shard_check.FolderCheckResult:
     if path.is_dir():
         return shard_check.check_folder(path, now_s)
-    reject_original_data([path, path.with_suffix(".npz")])
     if path.suffix not in {".npz", ".json"} or not path.exists():
         raise StorageError(f"{path}: no such folder or shard (.npz or .json) exists")
+    if is_original_samples(path.with_suffix(".npz")):
+        raise StorageError(f"{path}: this is a training file of the original AI service, which RingRift cannot use")
     return shard_check.FolderCheckResult((shard_check.check_shard(path),), ())
 
 
@@ -163,7 +162,6 @@ class DecisionDetails:
 
 def show_shard(path: Path, number: int | None, write: Write, *, as_json: bool) -> None:
     """Write the manifest of a shard, or one of its games, ply by ply."""
-    reject_original_data([path])
     shard = read_shard(path)
     if number is None:
         write(json.dumps(_manifest_to_dict(shard.manifest), indent=None if as_json else 1))

@@ -1,14 +1,15 @@
 """Parses network addresses as people write them: HOST:PORT of nodes, public URLs and private networks."""
 
-import ipaddress
 import os
 import re
 from collections.abc import Iterable
+from contextlib import suppress
 from functools import lru_cache
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from pathlib import Path
+from urllib.parse import urlsplit
 
-from ringrift_core.config.environment import PORT_MAX, format_for_message
+from ringrift_core.config.environment import format_for_message
 
 # `user@host:folder`, `host:/folder` or `scheme://host`, whose slashes Path merges.
 REMOTE_PATH = re.compile(r"[^/@]+@[^/]+:|[A-Za-z][A-Za-z0-9+._-]*:(/|$)")
@@ -17,7 +18,6 @@ HOST_NAME = re.compile(
     r"(?=.{1,253}\Z)[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?(\.[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?)*"
 )
 DIGITS_AND_DOTS = re.compile("[0-9.]+")
-PORT_TEXT = re.compile("[1-9][0-9]{0,4}")
 SCHEMES = ("http", "https")
 PUBLIC_URL = re.compile(r"(?i:(https?))://([A-Za-z0-9._:\[\]-]+)((?:/[A-Za-z0-9._~%-]+)*)/?")
 NETWORK_EXAMPLE = "such as 192.168.1.0/24, or 100.64.0.0/10 for Tailscale"
@@ -26,29 +26,30 @@ PRIVATE_RANGES = tuple(map(ip_network, (
     "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "169.254.0.0/16", "127.0.0.0/8",
     "198.18.0.0/15", "192.0.2.0/24", "198.51.100.0/24", "203.0.113.0/24", "fc00::/7", "::1/128",
 )))  # fmt: skip
-WILDCARD_NETWORK = re.compile(r"([0-9]+(?:\.[0-9]+){0,2})(?:\.[*xX]){1,3}")  # 192.168.1.*
-SHORT_NETWORK = re.compile(r"([0-9]+(?:\.[0-9]+){0,2})/([0-9]+)")  # 10/8
 
 
 def parse_address(text: str, default_port: int | None = None) -> str:
     """Convert an address or the URL of a node to HOST:PORT, with `default_port` if it has no port.
 
-    ValueError for other texts, and for an IPv6 address whose last group may also be a port.
+    Raises ValueError for other texts.
     """
     _reject_userinfo(text)
-    scheme, is_url, rest = text.partition("://")
-    if is_url and scheme.lower() not in SCHEMES:
-        raise ValueError(f"{format_for_message(text)} is not a node address; use http://HOST:PORT or HOST:PORT")
+    advice = f"use HOST:PORT, such as 10.0.0.1:{NODE_PORT} or [fd00::1]:{NODE_PORT}"
+    error = ValueError(f"{format_for_message(text)} is not an address; {advice}")
+    is_url = "://" in text
+    netloc = text.removesuffix("/")
+    try:
+        parts = urlsplit(text if is_url else f"http://{netloc}")
+        port = default_port if parts.port is None else parts.port
+    except ValueError:
+        raise error from None
+    has_only_address = is_url or parts.netloc == netloc
+    if parts.scheme not in SCHEMES or not (parts.hostname and port and has_only_address) or text.endswith(":"):
+        raise error
 
-    netloc = re.split("[/?#]", rest)[0] if is_url else text.removesuffix("/")
-    is_ipv6 = netloc.startswith("[") or netloc.count(":") > 1
-    host, port = _split_ipv6_port(netloc) if is_ipv6 else _split_host_port(netloc)
-    port_text = str(default_port) if port is None and default_port is not None else port
-    if not (host and port_text is not None and PORT_TEXT.fullmatch(port_text) and int(port_text) <= PORT_MAX):
-        raise ValueError(
-            f"{format_for_message(text)} is not an address; use HOST:PORT, for example 10.0.0.1:{NODE_PORT}"
-        )
-    return f"[{parse_host(host)}]:{port_text}" if ":" in host else f"{parse_host(host)}:{port_text}"
+    host = parts.netloc if parts.port is None else parts.netloc.rpartition(":")[0]  # `hostname` is in lower case
+    parse_listen_host(host)
+    return f"{host}:{port}"
 
 
 def parse_public_url(text: str) -> str:
@@ -83,33 +84,24 @@ def parse_peers(texts: Iterable[str]) -> tuple[str, ...]:
 
 def parse_host(text: str) -> str:
     """Return the text if it is a host name or an IP address. Raises ValueError otherwise."""
-    if text.count(":") == 1:
-        raise ValueError(
-            f"{format_for_message(text)} is not a host; give only the host here, and set the port separately"
-        )
-    if ":" in text:
-        if not _is_ipv6(text):
-            raise ValueError(f"{format_for_message(text)} is not an IPv6 address; use one such as ::1")
-    elif DIGITS_AND_DOTS.fullmatch(text):
-        try:
-            ipaddress.IPv4Address(text)
-        except ValueError:
-            raise ValueError(f"{format_for_message(text)} is not an IPv4 address; use one such as 127.0.0.1") from None
-    elif not HOST_NAME.fullmatch(text):
-        raise ValueError(f"{format_for_message(text)} is not a host; use a host name or an IP address")
+    with suppress(ValueError):
+        ip_address(text)
+        return text
+    if DIGITS_AND_DOTS.fullmatch(text) or not HOST_NAME.fullmatch(text):
+        raise ValueError(f"{format_for_message(text)} is not a host; use a host name or an IP address, without a port")
     return text
 
 
 def parse_listen_host(text: str) -> str:
     """Validate a host like `parse_host`, but also accept an IPv6 address in brackets, as in a URL."""
-    inner = text[1:-1] if text.startswith("[") and text.endswith("]") else ""
-    return inner if _is_ipv6(inner) else parse_host(text)
+    is_in_brackets = text.startswith("[") and text.endswith("]") and ":" in text
+    return parse_host(text[1:-1] if is_in_brackets else text)
 
 
 def parse_private_network(value: object) -> object:
     """A network in CIDR notation, or None for an empty value; ValueError unless it is one private network.
 
-    Also accepts an interface address with its prefix or netmask, wildcards, and a list of one. Other types are
+    Also accepts an interface address with its prefix or netmask, and a list of one. Other types are
     returned unchanged for pydantic.
     """
     if isinstance(value, tuple):
@@ -142,14 +134,8 @@ def is_in_network(address: str, network: str | None) -> bool:
 
 def parse_network(text: str) -> IPv4Network | IPv6Network:
     """Parse one network or address, public or private. Raises ValueError if it is invalid."""
-    if match := WILDCARD_NETWORK.fullmatch(text):
-        octets = match[1].count(".") + 1
-        text = f"{match[1]}/{8 * octets}"
-    if match := SHORT_NETWORK.fullmatch(text):
-        missing_octets = 3 - match[1].count(".")
-        text = f"{match[1]}{'.0' * missing_octets}/{match[2]}"
     try:
-        return ip_network(text.replace("[", "").replace("]", ""), strict=False)
+        return ip_network(text, strict=False)
     except ValueError:
         raise ValueError(f"use a network in CIDR notation, {NETWORK_EXAMPLE}") from None
 
@@ -161,44 +147,10 @@ def _reject_userinfo(text: str) -> None:
         )
 
 
-def _split_host_port(netloc: str) -> tuple[str, str | None]:
-    host, colon, port = netloc.partition(":")
-    return host, port if colon else None
-
-
-def _split_ipv6_port(netloc: str) -> tuple[str, str | None]:
-    """Split forms such as `[::1]:8770`, `[::1]` and `::1` into host and port, None without a port."""
-    if netloc.startswith("["):
-        host, _, suffix = netloc[1:].partition("]")
-        if not _is_ipv6(host) or (suffix and not suffix.startswith(":")):
-            advice = f"put IPv6 addresses in brackets, for example [::1]:{NODE_PORT}"
-            raise ValueError(f"{format_for_message(netloc)} is not an address; {advice}")
-        return host, suffix[1:] if suffix else None
-    # Without brackets, the part after the last colon may be a port or the last group of the address.
-
-    front, _, last = netloc.rpartition(":")
-    has_port = _is_ipv6(front) and PORT_TEXT.fullmatch(last) is not None
-    if has_port and _is_ipv6(netloc):
-        shown = format_for_message(netloc)
-        raise ValueError(
-            f"{shown} is ambiguous, because it may end in a port; put the IPv6 address in brackets: "
-            f"[{front}]:{last} or [{netloc}]"
-        )
-    return (front, last) if has_port else (netloc, None)
-
-
-def _is_ipv6(text: str) -> bool:
-    try:
-        ipaddress.IPv6Address(text)
-    except ValueError:
-        return False
-    return True
-
-
 def is_loopback_host(host: str) -> bool:
     """Whether a host can only be this machine: `localhost` or a loopback address."""
     try:
-        return ipaddress.ip_address(host.strip("[]")).is_loopback
+        return ip_address(host.strip("[]")).is_loopback
     except ValueError:
         return host.lower() == "localhost"
 

@@ -8,19 +8,19 @@ changed, so messages between nodes and stored data stay strict.
 import math
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from functools import cache
 from typing import Any
 from unicodedata import normalize as normalize_unicode
 
-from pydantic import BaseModel
+from pydantic import BaseModel, FiniteFloat, TypeAdapter, ValidationError
 
 Schema = Mapping[str, Any]
 
 SCALAR_CHARS_MAX = 100  # longer text is neither a choice nor a number
-NUMBER = re.compile(r"[-+]?([0-9]+\.?[0-9]*|\.[0-9]+)(e[-+]?[0-9]+)?")
-HEX_OR_BINARY = re.compile(r"[-+]?0(x(_?[0-9a-f])+|b(_?[01])+)", re.IGNORECASE)
+NUMBER = TypeAdapter[int | float](int | FiniteFloat)
+BOOLEAN = TypeAdapter(bool)
 THOUSANDS = re.compile(r"[-+]?[1-9][0-9]{0,2}(\.[0-9]{3})+")  # ambiguous: the dots may separate thousands or decimals
-BOOLEANS = dict.fromkeys(("true", "yes", "on", "1"), True) | dict.fromkeys(("false", "no", "off", "0"), False)
 # A fraction in an integer field is rounded if the field's name ends in one of these units.
 UNITS = frozenset({"ms", "s", "seconds", "minutes", "hours", "mb", "gb"})
 # Fields that name a game: spaces and dashes in their values become underscores.
@@ -106,11 +106,13 @@ def _coerce_scalar(value: object, options: list[Schema], name: str) -> object:
 
 def _parse_quoted_scalar(text: str, types: set[Any]) -> object:
     word = _casefold(text)
-    if HEX_OR_BINARY.fullmatch(word) and types & {"integer", "number"}:
-        return int(word, 0)
-    if NUMBER.fullmatch(word) and ("number" in types or ("integer" in types and not THOUSANDS.fullmatch(word))):
-        return int(word) if word.lstrip("+-").isdecimal() else float(word)
-    return BOOLEANS.get(word, text) if "boolean" in types else text
+    with suppress(ValidationError):
+        if "number" in types or ("integer" in types and not THOUSANDS.fullmatch(word)):
+            return NUMBER.validate_python(word)
+    with suppress(ValidationError):
+        if "boolean" in types:
+            return BOOLEAN.validate_python(word)
+    return text
 
 
 def _is_free_text(schema: Schema) -> bool:

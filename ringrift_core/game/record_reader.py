@@ -8,13 +8,13 @@ import gzip
 import json
 import re
 import zlib
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 from io import BufferedIOBase
 from pathlib import Path
 from typing import Any
 
-from ringrift_core import incompatible_data as detection
 from ringrift_core.config.readers.text_decoding import decode_text
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
@@ -27,24 +27,19 @@ WHOLE_BYTES_MAX = 1 << 28  # most bytes parsed at once: one line, or the rest of
 GZIP = b"\x1f\x8b"  # first bytes of a compressed file; its name may not end in .gz
 # Finds the first character of the next JSON value. Concatenated files may have byte-order marks between values.
 VALUE_START = re.compile(r"[^\s\ufeff]")
-DECODER = json.JSONDecoder()
 SHOWN_CHARS_MAX = 24  # characters of wrong input that an error message quotes
+
+
+class _DuplicateKeyError(ValueError):
+    """A JSON object repeats a key. `json` would silently keep its last value."""
 
 
 def read_records(path: Path) -> Iterator[tuple[int, GameRecord]]:
     """Yield (line number, record) for every game of a file. Raises a StorageError that names a bad line.
 
     A file with one game per line is read line by line, so it may have any length. From the first line that is not a
-    game, the rest is read at once: it may have games on several lines, lists of games or another encoding than UTF-8.
+    game, the rest is read at once: it may have games on several lines, or lists of games.
     """
-    detection.reject_original_data([path])
-    for number, record in _iter_file_records(path):
-        if detection.is_original_game(record):  # catches files whose layout or encoding hides them from the check above
-            raise StorageError(detection.format_rejection_message(path, detection.GAMES))
-        yield number, record
-
-
-def _iter_file_records(path: Path) -> Iterator[tuple[int, GameRecord]]:
     line_number = 0
     try:
         with path.open("rb") as file:
@@ -73,7 +68,7 @@ def _bounded_lines(file: BufferedIOBase) -> Iterator[bytes]:
 def _parse_record_line(line: bytes) -> GameRecord | None:
     """Parse a line as one game. Return None if it is not a JSON object in UTF-8."""
     try:
-        record = json.loads(line.decode())
+        record = json.loads(line.decode(), object_pairs_hook=_to_dict)
     except ValueError, RecursionError:
         return None
     return record if isinstance(record, dict) else None
@@ -99,17 +94,28 @@ def _parse_multiline_records(path: Path, first: int, content: bytes) -> Iterator
         excerpt = error.doc[error.pos :][:SHOWN_CHARS_MAX]
         location = f"column {error.colno}, {excerpt!r}" if excerpt else "its end"
         raise StorageError(f"{path}:{first + error.lineno - 1}: not valid JSON: {error.msg}, at {location}") from None
+    except _DuplicateKeyError as error:
+        raise StorageError(f"{path}: from line {first} on, a game has the key {error} twice; remove one") from None
     except ValueError as error:
         raise StorageError(str(error)) from None
 
 
+def _to_dict(pairs: list[tuple[str, Any]]) -> GameRecord:
+    record = dict(pairs)
+    if len(record) < len(pairs):
+        ((key, _),) = Counter(key for key, _ in pairs).most_common(1)
+        raise _DuplicateKeyError(repr(key[:SHOWN_CHARS_MAX]))
+    return record
+
+
 def _iter_json_values(text: str) -> Iterator[tuple[int, object]]:
     """Yield (line number from 0, value) for every JSON value of a string."""
+    decoder = json.JSONDecoder(object_pairs_hook=_to_dict)
     line = offset = 0
     while match := VALUE_START.search(text, offset):
         start = match.start()
         line += text.count("\n", offset, start)
-        value, end = DECODER.raw_decode(text, start)
+        value, end = decoder.raw_decode(text, start)
         yield line, value
         line += text.count("\n", start, end)
         offset = end

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.incompatible_data import identify_original_data
+from ringrift_core.original_data import is_original_net
 from ringrift_core.storage import (
     ADVICE,
     TEMP_PREFIX,
@@ -81,7 +81,7 @@ class ModelFiles:
 
     def _back_up_old_service_net(self, path: Path) -> None:
         """Copy a net of the original AI service, which uses the same file names, to where nothing replaces it."""
-        if identify_original_data(path) is not None:
+        if is_original_net(path):
             content = read_bounded(path, SIZE_MAX)
             name = f"{path.name.partition('.')[0]}-original-{hashlib.sha256(content).hexdigest()[:8]}{SUFFIX}"
             write_verified(self.backups / name, content)

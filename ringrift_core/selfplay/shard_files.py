@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from ringrift_core.errors import StorageError
-from ringrift_core.incompatible_data import identify_original_data
+from ringrift_core.original_data import is_original_samples
 from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, MANIFEST_SUFFIX, STEM
 from ringrift_core.storage import TEMP_PREFIX, exists
 
@@ -37,7 +37,7 @@ def _is_partly_written(path: Path) -> bool:
 
 
 def _may_be_shard(arrays: Path) -> bool:
-    return arrays.exists() and identify_original_data(arrays) is None
+    return arrays.exists() and not is_original_samples(arrays)
 
 
 def _age_s(path: Path, now_s: float) -> float:

@@ -190,7 +190,7 @@ def test_a_mismatch_is_reported_with_its_place_and_exit_code(tmp_path: Path):
         (b'{"bd": "hex8", "n": 2, "sw": 1, "plies": 7, "end": {}}\n', "'plies' must be a list"),
         (b'{"bd": "hex8", "n": 2, "sw": 1, "plies": [7], "end": {}}\n', "ply 1: not an object"),
         (b'{"bd": "hex8", "n": 2, "init": {"s": {"0,0": "13"}}}\n', "state: 'h' must be a list of 2 counts"),
-        (b"\xff\xfe\n", "its byte-order mark indicates UTF-16, but byte 2 is not valid in that encoding"),
+        (b"\xff\xfe\n", "not UTF-8 at byte 0"),
     ],
 )
 def test_a_corrupt_file_is_a_mismatch_with_its_position(tmp_path: Path, content: bytes, message: str):

@@ -15,7 +15,11 @@ PIECES = st.sampled_from([
     *VARIABLES, "=", "=true", "='", "'", '"', "\\", "\n", "#", ";", " ", "\t", "\r", "export ", "8770", "\ufeff",
     "\x00", "\u2028", "ä",
 ])  # fmt: skip
-PRINTABLE = st.text(st.characters(exclude_categories=("C", "Z"), include_characters=" "), min_size=1, max_size=30)
+PRINTABLE = st.text(
+    st.characters(exclude_categories=("C", "Z"), include_characters=" ", exclude_characters="\\"),
+    min_size=1,
+    max_size=30,
+)
 
 
 def read(content: bytes) -> NodeConf | None:
@@ -43,12 +47,7 @@ def test_any_bytes_are_variables_or_refused_in_a_line_per_error(content: bytes):
 @example(" ")
 @settings(max_examples=200 * SCALE, deadline=None)
 def test_whatever_is_quoted_comes_back(text: str):
-    quoted = {
-        '"' + "".join(f"\\{it}" if it in '\\"$`' else it for it in text) + '"',
-        "".join(f"\\{it}" for it in text),
-        *(() if "'" in text else (f"'{text}'",)),
-    }
-    for value in quoted:
-        found = read(f"RINGRIFT_CACHE_DIR={value}\n".encode())
+    for quote in {"'", '"'} - set(text):
+        found = read(f"RINGRIFT_CACHE_DIR={quote}{text}{quote}\n".encode())
         assert found is not None
         assert found.variables["RINGRIFT_CACHE_DIR"].text == text

@@ -14,21 +14,22 @@ from ringrift_core.config.compat.migration_report import MigrationReport, printa
 from ringrift_core.config.compat.retired_sections import RETIRED_SECTIONS
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.loading import load_settings, nest_entries, read_settings_file
-from ringrift_core.config.readers.env_file import DOUBLE_QUOTE_ESCAPES, read_node_conf
+from ringrift_core.config.readers.env_file import read_node_conf
 from ringrift_core.config.readers.hosts_file import GROUPS, HOSTS, read_hosts
-from ringrift_core.config.readers.strict_yaml import FILE_BYTES_MAX, RestrictedYamlLoader, read_settings_text, read_yaml
+from ringrift_core.config.readers.strict_yaml import FILE_BYTES_MAX, NUMBER, read_settings_text, read_yaml
 
 ASSIGNMENT = re.compile(r"\s*(export\s+)?\w+\s*=")
 PLAIN_VALUE = re.compile(r"[\w.,:/@+-]+")  # values that need no quotes, for either systemd or a shell
 
 
 class _SettingsDumper(yaml.SafeDumper):
-    """Writes what RestrictedYamlLoader reads: no aliases, and quotes around text such as `1e3`."""
-
-    yaml_implicit_resolvers = RestrictedYamlLoader.yaml_implicit_resolvers
+    """Writes what strict_yaml.py reads: no aliases, and quotes around text such as `1e3`."""
 
     def ignore_aliases(self, data: object) -> bool:  # noqa: ARG002 - true for all data
         return True
+
+
+_SettingsDumper.add_implicit_resolver("tag:yaml.org,2002:float", re.compile(f"{NUMBER.pattern}$"), None)
 
 
 def convert_file(source: Path, target: Path, environment: Mapping[str, str]) -> MigrationReport:
@@ -83,4 +84,4 @@ def _dump_yaml(tree: Mapping[str, object]) -> str:
 def _quote_env_value(text: str) -> str:
     if PLAIN_VALUE.fullmatch(text):
         return text
-    return '"' + "".join(f"\\{char}" if char in DOUBLE_QUOTE_ESCAPES else char for char in text) + '"'
+    return f'"{text}"' if "'" in text else f"'{text}'"

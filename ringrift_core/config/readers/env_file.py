@@ -4,17 +4,20 @@
     RINGRIFT_NODE_ID=gpu-node-1
     RINGRIFT_P2P_PORT="8770"
 
-Lines are NAME=VALUE with names from the table in environment.py; a line that starts with `#` or `;` is a comment. A
-blank and `#` after a value also start a comment, except after a folder without quotes, whose name may contain them.
-Quotes and backslashes work as in systemd; a value over several lines is refused. Messages never quote a whole line,
-because it may hold a secret. compat/env_translation.py translates the names of the original AI service.
+Lines are NAME=VALUE with names from the table in environment.py; a line that starts with `#` or `;` is a comment.
+systemd and shells read the same file, so values that they would read differently from python-dotenv are refused.
+Messages never quote a whole line, because it may hold a secret. compat/env_translation.py translates the names of the
+original AI service.
 """
 
+import io
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from difflib import get_close_matches
 from pathlib import Path
+
+from dotenv.parser import Binding, parse_stream
 
 from ringrift_core.config import environment as env
 from ringrift_core.config.compat.env_translation import (
@@ -30,14 +33,8 @@ from ringrift_core.config.readers.strict_yaml import ConfigEntry, read_settings_
 
 NODE_CONF = Path("/etc/ringrift/node.conf")
 FILE_BYTES_MAX = 1 << 16
-BLANKS = " \t"
-EXPORT = re.compile("^export[ \t]+")  # allowed before a name, as in files for a shell
-COMMENT = re.compile("[ \t]+#")
-DOUBLE_QUOTE_ESCAPES = '"\\`$'  # characters that a backslash escapes in double quotes; before others it is kept
-
-
-class _MultilineError(ConfigError):
-    """A value continues on the next line."""
+SEMICOLON_COMMENT = re.compile(r"^[ \t]*;", re.MULTILINE)
+UNQUOTED_WITH_COMMENT = re.compile(r"""[^=]*=\s*[^\s"'].*\s#""")  # systemd takes the comment as part of the value
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,9 +96,8 @@ def parse_node_conf(path: Path, errors: list[str]) -> NodeConf:
     if content is None:
         return EMPTY_CONF
 
-    numbered_lines = ((f"{name}:{number}", _strip_line(line)) for number, line in enumerate(content.split("\n"), 1))
-    lines = {source: line for source, line in numbered_lines if line and line[0] not in "#;"}
-    old_names = find_old_variable_names(_parse_variable_name(line) for line in lines.values() if "=" in line)
+    lines = dict(_split_lines(content, name, errors))
+    old_names = find_old_variable_names(line.key for line in lines.values() if line.key and line.value is not None)
     assignments = _parse_lines(lines, set(old_names), errors)
 
     # Rename the variables of the original service. Our own names take precedence.
@@ -118,15 +114,25 @@ def parse_node_conf(path: Path, errors: list[str]) -> NodeConf:
     return NodeConf(variables, dict(filter(None, entries)), migration)
 
 
-def _parse_lines(lines: Mapping[str, str], old_names: set[str], errors: list[str]) -> dict[str, Assignment]:
+def _split_lines(content: str, name: str, errors: list[str]) -> Iterator[tuple[str, Binding]]:
+    """Yield the lines that are not comments, each after its FILE:LINE. An error is added for a malformed one."""
+    for line in parse_stream(io.StringIO(SEMICOLON_COMMENT.sub("#", content))):
+        text = line.original.string.lstrip()
+        blank_lines = line.original.string.removesuffix(text).count("\n")
+        source = f"{name}:{line.original.line + blank_lines}"
+        if line.error or (line.key and ("\n" in text.rstrip() or text.rstrip().endswith("\\"))):
+            errors.append(f"{source}: this line is malformed; use NAME=VALUE on one line, and check its quotes")
+            return  # the next lines may be the rest of a secret, and must not be quoted as names
+        if line.key:
+            yield source, line
+
+
+def _parse_lines(lines: Mapping[str, Binding], old_names: set[str], errors: list[str]) -> dict[str, Assignment]:
     """Parse assignments, and return those with a value by name. Ignored old variables are not validated."""
     assignments: dict[str, Assignment] = {}
     ignored = old_names - TRANSLATED
     for source, line in lines.items():
-        if (error := _find_multiline_error(line, source)) is not None:
-            errors.append(error)
-            break  # the next lines may be the rest of a secret, and must not be quoted as names
-        if _parse_variable_name(line) in ignored:
+        if line.key in ignored:
             continue
         with env.catch_config_error(errors):
             name, text = _parse_assignment(line, source)
@@ -137,22 +143,10 @@ def _parse_lines(lines: Mapping[str, str], old_names: set[str], errors: list[str
     return {name: assignment for name, assignment in assignments.items() if assignment.text}
 
 
-def _find_multiline_error(line: str, source: str) -> str | None:
-    try:
-        _unquote_value(line.partition("=")[2].lstrip(BLANKS), source)
-    except ConfigError as error:
-        return str(error) if isinstance(error, _MultilineError) else None
-    return None
-
-
-def _parse_variable_name(line: str) -> str:
-    return EXPORT.sub("", line.partition("=")[0]).strip(BLANKS)
-
-
-def _parse_assignment(line: str, source: str) -> tuple[str, str]:
-    name = _parse_variable_name(line)
-    _, equals, raw_value = line.partition("=")
-    if not equals:
+def _parse_assignment(line: Binding, source: str) -> tuple[str, str]:
+    name = line.key
+    text = line.value
+    if name is None or text is None:
         raise ConfigError(f"{source}: this line is not a setting; use NAME=VALUE, or put `#` before a comment")
     if name not in VARIABLES and name not in TRANSLATED:
         suggestions = get_close_matches(name.upper(), [*VARIABLES, *RENAMED], n=1, cutoff=env.SIMILARITY_MIN)
@@ -163,56 +157,15 @@ def _parse_assignment(line: str, source: str) -> tuple[str, str]:
         )
         raise ConfigError(f"{source}: unknown variable {env.format_for_message(name)}{advice}")
 
-    text = _unquote_value(raw_value.lstrip(BLANKS), source)
+    if "\\" in line.original.string.partition(" #")[0] or "\\" in text:
+        raise ConfigError(f"{source}: {name} contains a backslash; remove it, and use quotes instead")
     if name in TRANSLATED or VARIABLES[name].kind is not env.TEXT:
         text = env.clean_env_value(text)
+    elif UNQUOTED_WITH_COMMENT.match(line.original.string):
+        raise ConfigError(f"{source}: `#` may be part of {name}; put the value in quotes, or move the comment")
     if not text.isprintable():
         raise ConfigError(f"{source}: {name} contains a control character; use printable text only")
     return name, text
-
-
-def _strip_line(line: str) -> str:
-    """A line without blanks at its ends, except one that a backslash escapes at the end."""
-    stripped = line.strip(BLANKS)
-    trailing_backslashes = len(stripped) - len(stripped.rstrip("\\"))
-    escaped_blanks = trailing_backslashes % 2
-    return line.lstrip(BLANKS)[: len(stripped) + escaped_blanks]
-
-
-def _unquote_value(text: str, source: str) -> str:
-    """A value without its quotes and escaping backslashes."""
-    quote = text[:1]
-    if quote not in {"'", '"'}:
-        return _unescape(text, source)
-
-    value = ""
-    index = 1
-    while index < len(text) and text[index] != quote:
-        if quote == '"' and text[index] == "\\" and text[index + 1 : index + 2] in DOUBLE_QUOTE_ESCAPES:
-            index += 1
-        value += text[index : index + 1]
-        index += 1
-
-    if index >= len(text):
-        raise _MultilineError(f"{source}: a quote is not closed; close it on the same line")
-    if index != len(text) - 1 and not COMMENT.match(text, index + 1):
-        raise ConfigError(
-            f"{source}: there is text after the closing quote; remove it, or start it with ` #` to make it a comment"
-        )
-    return value
-
-
-def _unescape(text: str, source: str) -> str:
-    value = ""
-    index = 0
-    while index < len(text):
-        if text[index] == "\\":
-            index += 1
-            if index == len(text):
-                raise _MultilineError(f"{source}: the line ends with a backslash; put the value on one line")
-        value += text[index]
-        index += 1
-    return value
 
 
 def _to_setting_entry(name: str, assignment: Assignment) -> tuple[str, ConfigEntry] | None:

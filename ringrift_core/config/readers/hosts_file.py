@@ -111,6 +111,7 @@ def read_hosts(path: Path) -> HostsFile:
         with catch_config_error(errors):
             status = _read_status(name, entries | fields)
             if status == READY:
+                _reject_empty_fields(name, entries)
                 hosts.append(_validate_host(name, entry.source, fields))
             else:
                 fields["status"] = ConfigEntry(status, entry.source)
@@ -182,6 +183,13 @@ def _read_status(name: str, entries: dict[str, ConfigEntry]) -> str:
                 raise ConfigError(f"{entry.source}: {HOSTS}.{name}.status is {text}; use {READY} or offline")
             return status
     return DISABLED if is_off else READY
+
+
+def _reject_empty_fields(name: str, entries: dict[str, ConfigEntry]) -> None:
+    """Refuse a forgotten value, whose default would apply unnoticed. An explicit `null` selects the default."""
+    for key, entry in entries.items():
+        if key in FIELDS and entry.value is None and not entry.written:
+            raise ConfigError(f"{entry.source}: {HOSTS}.{name}.{key} is empty; add a value, or remove the field")
 
 
 def _translate_old_fields(

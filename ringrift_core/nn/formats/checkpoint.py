@@ -21,12 +21,12 @@ from typing import Any
 import numpy as np
 import torch
 
-from ringrift_core import incompatible_data as detection
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.formats import checkpoint_metadata, file_types
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_cost import WEIGHT_BYTES, count_parameters
+from ringrift_core.original_data import is_original_checkpoint
 from ringrift_core.storage import fsync_folder, make_folder, read_bounded, write_atomic
 
 CHECKPOINT_BYTES_MAX = 1 << 30
@@ -99,17 +99,16 @@ def load_checkpoint(path: Path, key: ConfigKey | None = None) -> Checkpoint:
 
     Raises a StorageError that says why a file is rejected. A MemoryError does not mean that the file is damaged.
     """
-    try:
-        return parse_checkpoint(path, read_bounded(path, CHECKPOINT_BYTES_MAX), key)
-    except StorageError:
-        detection.reject_original_data([path])
-        raise
+    return parse_checkpoint(path, read_bounded(path, CHECKPOINT_BYTES_MAX), key)
 
 
 def parse_checkpoint(path: Path, content: bytes, key: ConfigKey | None = None) -> Checkpoint:
     """Parse the bytes of a checkpoint. Raises the errors of `load_checkpoint`, with `path` in their messages."""
-    if detection.is_original_checkpoint(content):
-        raise StorageError(detection.format_rejection_message(path, detection.CHECKPOINT))
+    if is_original_checkpoint(content):
+        raise StorageError(
+            f"{path}: this is a checkpoint of the original AI service, which RingRift cannot use; use the included "
+            "`expert` net, or train one with `ringrift loop`"
+        )
     with _reraise_as_memory_error(path):
         header = file_types.parse_safetensors_header(content)
         formats = checkpoint_metadata.FORMATS.values()
@@ -164,23 +163,12 @@ def _reraise_as_memory_error(path: Path) -> Iterator[None]:
 
 def _check_zip_archive(path: Path, content: bytes, name: str) -> None:
     """Raise StorageError unless the content is an intact, uncompressed PyTorch archive. `name` is the format."""
-    wrong_type = file_types.describe_wrong_file_type(content)
-    damage = None
-    if wrong_type is None:
-        try:
-            with zipfile.ZipFile(io.BytesIO(content)) as container:
-                wrong_type = file_types.describe_wrong_zip_type(container.namelist())
-                is_compressed = any(part.compress_type != zipfile.ZIP_STORED for part in container.infolist())
-                damage = "it is compressed" if is_compressed else container.testzip()
-        except (zipfile.BadZipFile, zlib.error, NotImplementedError, *CORRUPTION_ERRORS) as error:
-            damage = str(error) or type(error).__name__
-            if content.startswith(file_types.ZIP_MAGIC) and checkpoint_metadata.read_zip_comment(content) is None:
-                damage = "it is truncated; copy or download it again"
-
-    if wrong_type in file_types.DAMAGE_SIGNATURES.values():
-        damage = f"it is {wrong_type}"
-    elif wrong_type is not None:
-        raise StorageError(f"{path}: not a file in the format {name}: it is {wrong_type}")
+    try:
+        with zipfile.ZipFile(io.BytesIO(content)) as container:
+            is_compressed = any(part.compress_type != zipfile.ZIP_STORED for part in container.infolist())
+            damage = "it is compressed" if is_compressed else container.testzip()
+    except (zipfile.BadZipFile, zlib.error, NotImplementedError, *CORRUPTION_ERRORS) as error:
+        damage = f"{str(error) or type(error).__name__}; it has {len(content):,} bytes"
     if damage is not None:
         raise StorageError(f"{path}: damaged, or not a file in the format {name} ({damage})")
 

@@ -1,4 +1,4 @@
-"""Recognizes the files that people offer as nets, without torch (docs/formats/checkpoint.md)."""
+"""Reads the format and the size of a net from its file, without torch (docs/formats/checkpoint.md)."""
 
 import json
 import re
@@ -22,46 +22,6 @@ WRAPPER_PREFIXES = ("module", "_orig_mod")  # DataParallel and torch.compile ins
 WRAPPED_NAME = re.compile(rb"(%s)\.[\w.]{0,200}weight" % "|".join(WRAPPER_PREFIXES).encode())
 # The key `arch` and its value, in JSON or in a pickle, which has a few opcodes between them
 SIZE_FIELD = re.compile(rb"(?s)arch.{1,10}?[\0\"]([0-9]+x[0-9]+|%s)" % "|".join(ARCHS).encode())
-SIGNATURES = {
-    rb"version https://git-lfs": "a Git LFS pointer; run `git lfs pull` to get the net",
-    rb"(\.\./)*(\.git)?/annex/objects/": "a git-annex pointer; run `git annex get` to get the net",
-    rb"(?i)\s*<(!doctype|!--|html|head|body|\?xml)": "an HTML or XML page; download the raw file instead",
-    rb"(?s).{4}\0{4}\{": "a safetensors file with a damaged header; copy or export the net again",
-    rb"(?s)\x08[\x01-\x20][\x12\x1a\x22\x28\x32\x3a\x42]": "an ONNX model; use the .pth file that it was exported from",
-    rb"\x1f\x8b": "compressed with gzip; unpack it first",
-    rb"BZh|\xfd7zXZ|\x28\xb5\x2f\xfd|7z\xbc\xaf|Rar!": "a compressed archive; unpack it first",
-    rb"(?s).{257}ustar": "a tar archive; unpack it first",
-    rb"\x80[\x02-\x05]": "a Python pickle or a legacy PyTorch file; save it again with the defaults of torch.save",
-    rb"\x93NUMPY": "a NumPy array",
-    rb"\x89HDF": "an HDF5 file, such as a Keras model",
-    rb"GGUF": "a GGUF model",
-    rb"\s*[{\[]\s*[\"{]": "a JSON file",
-}
-DAMAGE_SIGNATURES = {  # content that may also be a damaged net, rather than another type of file
-    rb"\Z": "an empty file; copy or download the net again",
-    rb"\0+\Z": "filled with zero bytes; copy or download the net again",
-    rb"[^\0-\x08]+\Z": "a text file",
-}
-
-
-def describe_wrong_file_type(content: bytes) -> str | None:
-    """Name the type of a file that is not a ZIP archive, as in "a NumPy array". Return None for ZIP or unknown."""
-    start = content[:1024].removeprefix(b"\xef\xbb\xbf")
-    if start.startswith(ZIP_MAGIC):
-        return None
-    signatures = SIGNATURES | DAMAGE_SIGNATURES
-    return next((kind for signature, kind in signatures.items() if re.match(signature, start)), None)
-
-
-def describe_wrong_zip_type(names: list[str]) -> str | None:
-    """Name the type of a ZIP archive with these members. Return None if it may be a checkpoint."""
-    if any(name.endswith("/constants.pkl") for name in names):
-        return "a TorchScript model; use the checkpoint that it was made from"
-    if any(name.endswith("data.pkl") for name in names):
-        return None
-    if names and all(name.endswith(".npy") for name in names):
-        return "a NumPy archive (.npz)"
-    return "a ZIP archive (a compressed folder); unpack it first"
 
 
 def parse_safetensors_header(content: bytes) -> tuple[dict[str, Any], int] | None:

@@ -18,7 +18,6 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError, model_valida
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.incompatible_data import reject_original_data
 from ringrift_core.selfplay.shard_io import Shard
 from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, GAMES_MAX, SAMPLES_MAX, STEM_DIGITS
 from ringrift_core.storage import read_bounded
@@ -240,7 +239,6 @@ def _select_usable_shards(
 def _raise_no_samples(store: ShardReader, key: ConfigKey, refused: list[tuple[str, str]]) -> NoReturn:
     problem = f"no rows of {key} to train on in {', '.join(map(str, store.folders))}"
     if not refused:
-        reject_original_data(store.folders)
         raise StorageError(f"{problem}; create some with `ringrift selfplay`")
     file, reason = refused[0]
     raise StorageError(f"{problem}; {file}: {reason}")

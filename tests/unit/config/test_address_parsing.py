@@ -16,10 +16,10 @@ def parse(text):
 @pytest.mark.parametrize(
     ("network", "spellings"),
     [
-        ("192.168.1.0/24", ("192.168.1.17/24", "' 192.168.1.0 / 24'", "192.168.1.0/255.255.255.0", "192.168.1.*")),
-        ("10.0.0.0/8", ("10/8", "10.x.x.x", "[10.0.0.0/8]", "10.0.0.0/8,", "10.0.0.0/8\r\n")),
+        ("192.168.1.0/24", ("192.168.1.17/24", "' 192.168.1.0 / 24'", "192.168.1.0/255.255.255.0")),
+        ("10.0.0.0/8", ("[10.0.0.0/8]", "10.0.0.0/8,", "10.0.0.0/8\r\n")),
         ("100.64.0.0/10", ("100.64.0.0/10",)),
-        ("fd7a:115c:a1e0::/48", ("FD7A:115C:A1E0::1/48", "'[fd7a:115c:a1e0::]/48'")),
+        ("fd7a:115c:a1e0::/48", ("FD7A:115C:A1E0::1/48",)),
         ("127.0.0.1/32", ("127.0.0.1",)),
         (None, ("", "''", "null", "[]")),
     ],
@@ -31,11 +31,14 @@ def test_spellings_of_a_network_are_normalized(network, spellings):
 @pytest.mark.parametrize(
     ("message", "texts"),
     [
-        ("no authentication", ("0.0.0.0/0", "::/0", "0/0", "0.0.0.0", "128.0.0.0/1", "10.0.0.0/7", "100.0.0.0/8")),
+        ("no authentication", ("0.0.0.0/0", "::/0", "0.0.0.0", "128.0.0.0/1", "10.0.0.0/7", "100.0.0.0/8")),
         ("no authentication", ("8.8.8.0/24", "::ffff:0:0/96", "224.0.0.0/4", "192.168.1.0/0.0.0.0")),
         ("single address; use its network, such as 10.1.2.0/24", ("10.1.2.3", "10.1.2.3/32")),
         ("name one network", ("10.0.0.0/8, 192.168.0.0/16", "[10.0.0.0/8, 192.168.0.0/16]")),
-        ("CIDR notation", ("eth0", "true", "10.0.0.0/33", "10.0.0.256/24", "10.0.0.1:8770", "24")),
+        (
+            "CIDR notation",
+            ("eth0", "10/8", "192.168.1.*", "true", "10.0.0.0/33", "10.0.0.256/24", "10.0.0.1:8770", "24"),
+        ),
     ],
 )
 def test_other_values_are_refused_with_the_cause(message, texts):
@@ -58,8 +61,8 @@ def test_only_addresses_inside_a_network_are_in_it():
         (address_parsing.parse_public_url, "https://me@example.org", "contains a user name"),
         (address_parsing.parse_public_url, "https://example.org:99999", "is not an address"),
         (address_parsing.parse_address, ":8770", "is not an address"),
-        (address_parsing.parse_address, "[node]:1", "put IPv6 addresses in brackets"),
-        (address_parsing.parse_listen_host, "[::11", "not an IPv6 address"),
+        (address_parsing.parse_address, "[node]:1", "is not an address"),
+        (address_parsing.parse_listen_host, "[::11", "is not a host"),
         (address_parsing.parse_private_network, "172.0.0.0/11", "use a private network"),
     ],
 )
@@ -68,6 +71,5 @@ def test_a_malformed_address_is_refused_with_its_fault(parse, text, message):
         parse(text)
 
 
-@pytest.mark.parametrize(("text", "address"), [("fd00::1:a", "[fd00::1:a]:8770"), ("fd00::1:18770", "[fd00::1]:18770")])
-def test_an_ipv6_address_needs_no_brackets_if_its_last_group_has_only_one_meaning(text, address):
-    assert address_parsing.parse_address(text, 8770) == address
+def test_a_host_name_keeps_its_case():
+    assert address_parsing.parse_address("http://Gpu-1/", 8770) == "Gpu-1:8770"

@@ -8,7 +8,8 @@ from ringrift_core.config.input_coercion import coerce_value
 @pytest.mark.parametrize(
     ("value", "types", "name", "expected"),
     [
-        ("1.000", "number", "", 1.0),
+        ("1.500", "number", "", 1.5),
+        ("nan", "number", "", "nan"),
         ("1.000", "integer", "", "1.000"),
         ("0" * 101, "integer", "", "0" * 101),
         ("7", "boolean", "", "7"),

@@ -6,7 +6,7 @@ import pytest
 
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.loading import LoadedSettings, load_settings, parse_override
-from ringrift_core.config.readers.strict_yaml import DEPTH_MAX, FILE_BYTES_MAX
+from ringrift_core.config.readers.strict_yaml import FILE_BYTES_MAX
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.settings_catalog import all_settings
 from tests.tidy import ROOT
@@ -163,8 +163,8 @@ def test_numbers_and_folders_as_people_write_them(said):
         ("promotion: {auto_promote: 2}", "loop.yaml:1: promotion.auto_promote is 2; use true or false"),
         ("promotion: {random_win_rate: 85}", "loop.yaml:1: promotion.random_win_rate is 85; use a number above 0 and "
          "below 1"),
-        ("training: {passes: .nan}", "loop.yaml:1: training.passes is nan; use a number above 0 and at most 1000"),
-        ("training: {passes: .inf}", "loop.yaml:1: training.passes is inf; use a number above 0 and at most 1000"),
+        ("training: {passes: .nan}", "loop.yaml:1: training.passes is '.nan'; use a number above 0 and at most 1000"),
+        ("training: {passes: .inf}", "loop.yaml:1: training.passes is '.inf'; use a number above 0 and at most 1000"),
         ("node: {data_dir: ''}", "loop.yaml:1: node.data_dir is ''; use a folder"),
         ("node: {data_dir: [3]}", "loop.yaml:1: node.data_dir is [3]; use a folder"),
         ("node: {data_dir: $HOME}", "loop.yaml:1: node.data_dir is '$HOME'; variables are not expanded in settings; "
@@ -210,20 +210,12 @@ def test_configurations_are_a_list_of_boards_with_players(refused, entry):
         ("training", "contains no settings; add sections"),
         ("a: 1\na: 2", "loop.yaml:2: 'a' appears twice, first in loop.yaml:1; keep one of them"),
         ("training: {steps: 1, steps: 1}", "'steps' appears twice"),
-        ("a: &x 1\nb: *x", "loop.yaml:2: invalid YAML: aliases are not supported; use the value itself"),
-        ("<<: {a: 1}", "'<<' is not a plain value"),
+        ("a: &x 1\nb: *x", "loop.yaml:2: invalid YAML: aliases and tags are not supported; use the value itself"),
+        ("<<: {a: 1}", "unknown setting '<<'"),
         ("? [a]\n: 3", "a key must be a name"),
         ("1: 2", "a key must be a name"),
         ("true: 2", "a key must be a name"),
-        ("training: !!python/object/apply:os.system [ls]", "is not supported; remove the tag"),
-        ("training: !!set {steps}", "is not supported; remove the tag"),
-        ("training: {steps: !!binary aGk=}", "is not a plain value; remove its YAML tag"),
-        ("training: {steps: !!int x}", "cannot be read as a value of type int"),
-        ("training: {steps: !!bool x}", "cannot be read as a value of type bool"),
-        ("training: {steps: !!int }", "cannot be read as a value of type int"),
-        (f"training: {{steps: !!int 0x{'f' * 5000}}}", "cannot be read as a value of type int"),
-        ("training: {steps: !!int 0x_}", "cannot be read as a value of type int"),
-        (f"training: {{steps: {'9' * 5000}}}", "cannot be read as a value of type int"),
+        ("training: !!python/object/apply:os.system [ls]", "tags are not supported"),
         ("training: 'x", "loop.yaml:1: invalid YAML: while scanning a quoted scalar found unexpected end of stream"),
         ("training: {steps: 1", "loop.yaml:1: invalid YAML: while parsing a flow mapping"),
         ("--- {}\n--- {}", "loop.yaml:2: invalid YAML: expected a single document"),
@@ -231,26 +223,20 @@ def test_configurations_are_a_list_of_boards_with_players(refused, entry):
         (
             "training:\n\tsteps: 1",
             "loop.yaml:2: invalid YAML: while scanning for the next token found character '\\t' that cannot start any "
-            "token; indent with spaces, not tabs",
+            "token",
         ),
-        ("```yaml\nseed: 1\n```", "remove the line with ```"),
-        ('node: {data_dir: "C:\\Users"}', "put the value in single quotes"),
+        ("```yaml\nseed: 1\n```", "loop.yaml:1: invalid YAML"),
         ("[" * 100_000, "nested too deeply"),
         ("a: " * 3, "invalid YAML"),
         (
             b"training: \xff",
-            "byte 10 (line 1) is not UTF-8; it may be from a Windows code page; save the file as UTF-8",
+            "not UTF-8 at byte 10; if this is a text file, save it as UTF-8",
         ),
         (b"#" * (FILE_BYTES_MAX + 1), "larger than 256 KiB"),
     ],
 )
 def test_a_file_that_is_no_plain_yaml_is_refused_with_its_line(refused, text, message):
     assert message in refused(text)
-
-
-def test_the_depth_of_a_file_is_bounded(refused):
-    assert "nested too deeply" not in refused(f"a: {'[' * (DEPTH_MAX - 2)}{']' * (DEPTH_MAX - 2)}")
-    assert "nested too deeply" in refused(f"a: {'[' * DEPTH_MAX}{']' * DEPTH_MAX}")
 
 
 def test_a_file_that_cannot_be_read_is_said(tmp_path: Path):

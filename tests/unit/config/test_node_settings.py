@@ -21,9 +21,9 @@ def test_an_address_is_a_host_and_a_port(address):
 
 @pytest.mark.parametrize(
     "address",
-    [":8770", "a:", "a:0", "a:65536", "a:08", "a:\uff18", "a:1:2", "::1:8770", "[a]:1", "[1.2.3.4]:1", "[::g]:1",
+    [":8770", "a:", "a:0", "a:65536", "a:\uff18", "a:1:2", "::1:8770", "[a]:1", "[1.2.3.4]:1", "[::g]:1",
      "1.2.3:8770", "256.1.1.1:8770", "-a:1", "a..b:1", "a/b:1", "@a:1", f"{'a' * 300}:1", "[]:1", "ftp://a:1",
-     "http://", "http://a:b", "http://u:p@a:1", "[::1]8770"],
+     "http://", "http://a:b", "http://u:p@a:1", "[::1]8770", "::1", "10.0.0.0/24"],
 )  # fmt: skip
 def test_what_is_no_address_is_refused(address):
     for fields in ({"peers": (address,)}, {"advertise": address}):
@@ -41,11 +41,11 @@ def test_what_others_are_told_is_one_whole_address(address):
     "said",
     [
         "10.0.0.1:8770,gpu-2:8771,[::1]:8770",
-        "\ufeff10.0.0.1 gpu-2:8771\r\n::1\r\n",
+        "\ufeff10.0.0.1 gpu-2:8771\r\n[::1]\r\n",
         " http://10.0.0.1:8770/ ; HTTP://gpu-2:8771/status?x#y,http://[::1]:8770",
         '"10.0.0.1:8770";"gpu-2:8771"\n"[::1]:8770";',
         ("http://10.0.0.1:8770", "gpu-2:8771/", "[::1]"),
-        ("10.0.0.1, 10.0.0.1:8770", "gpu-2:8771", "::1"),
+        ("10.0.0.1, 10.0.0.1:8770", "gpu-2:8771", "[::1]"),
     ],
 )
 def test_peers_are_a_list_or_a_text_of_addresses_and_urls(said):
@@ -63,12 +63,12 @@ def test_a_peer_over_https_needs_a_node_with_tls():
 def test_the_refusal_says_what_to_write():
     with pytest.raises(
         ConfigError,
-        match=r"'::1:8770' is ambiguous, because it may end in a port; put the IPv6 address in brackets: \[::1\]:8770",
+        match=r"'::1:8770' is not an address; use HOST:PORT, such as .* or \[fd00::1\]:8770",
     ):
         load_settings(overrides={"node.peers": ("::1:8770",)}, environment={})
     with pytest.raises(ConfigError, match=r"node\.advertise is 'a'; 'a' is not an address; use HOST:PORT"):
         load_settings(overrides={"node.advertise": "a"}, environment={})
-    with pytest.raises(ConfigError, match=r"node\.host is '1\.2'; '1\.2' is not an IPv4 address"):
+    with pytest.raises(ConfigError, match=r"node\.host is '1\.2'; '1\.2' is not a host"):
         load_settings(overrides={"node.host": "1.2"}, environment={})
 
 
@@ -76,7 +76,7 @@ def test_the_refusal_says_what_to_write():
 def test_a_node_listens_at_an_address_or_a_name(host):
     assert NodeSettings(host=host).host == host
     assert NodeSettings(host="[::]").host == "::"
-    with pytest.raises(ValidationError, match="give only the host here, and set the port separately"):
+    with pytest.raises(ValidationError, match="without a port"):
         NodeSettings(host=f"{host.replace(':', '')}:8770")
 
 

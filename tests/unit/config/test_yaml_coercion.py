@@ -28,20 +28,12 @@ def said(tmp_path: Path):
     [
         ("training.steps", "'1500'", 1500),
         ("training.steps", "2.0", 2),
-        ("training.steps", "0x100", 256),
-        ("training.steps", "'0b11'", 3),
-        ("training.steps", "!!int 0x10", 16),
-        ("seed", "+0xDEAD_beef", 0xDEADBEEF),
-        ("training.passes", "0x1e3", 483),
-        ("rental.machines", "[{provider: vast, disk_gb: 0x20}]", (MachineRequest(provider="vast", disk_gb=32),)),
         ("node.node_id", "0x10", "0x10"),
-        ("jobs.lease_seconds", "5:00", 300),
-        ("training.min_interval_seconds", "'1:00:30.5'", 3630.5),
-        ("rental.idle_minutes", "1:30", 90),
-        ("selfplay.minutes_per_job", "2:00", 120),
+        ("node.cores", "010", 10),
+        ("training.steps", "1_500", 1500),
+        ("training.learning_rate", "1e-3", 0.001),
         ("training.steps", "1.5e3", 1500),
         ("training.steps", "\uff11\uff15", 15),
-        ("training.steps", "\t1500\t# why", 1500),
         ("training.learning_rate", "'2e-3'", 0.002),
         ("promotion.random_win_rate", "0.875", 0.875),
         ("node.spot", "'yes'", True),
@@ -66,22 +58,18 @@ def test_a_clear_value_is_read(said, path, written, value):
 @pytest.mark.parametrize(
     ("path", "written", "message"),
     [
-        ("node.node_id", "123", 'is 123, which YAML reads as a number; put it in quotes: "123"'),
-        ("training.steps", "0x", "is '0x'; use a whole number"),
-        ("training.steps", "0x_", "is '0x_'; use a whole number"),
-        ("training.steps", "-0x10", "is -16; use a whole number"),
+        ("node.node_id", "123", 'is 123; YAML does not read that as text, so put it in quotes: "123"'),
+        ("training.steps", "0x10", "is '0x10'; use a whole number"),
         ("training.steps", "1:30", "is '1:30'; use a whole number"),
-        ("training.steps", "!!int '010'", "cannot be read"),
         ("training.max_age_hours", "1:30", "is '1:30'; use a number"),
-        ("rental.idle_minutes", "1:30:00", "is '1:30:00'; use a number"),
-        ("jobs.lease_seconds", "1:60", "is '1:60'; use a number"),
-        ("node.node_id", "no", 'is no, which YAML reads as true or false; put it in quotes: "no"'),
-        ("node.data_dir", "~", 'is ~, which YAML reads as null; put it in quotes: "~"'),
-        ("node.cores", "010", "is '010'; use 10, without a leading 0"),
-        ("training.steps", "1.500", "is '1.500'; use 1500, or 1 if you meant a decimal point"),
-        ("training.steps", "'1.000'", "is '1.000'; use 1000, or 1 if you meant a decimal point"),
-        ("training.steps", "1,500", "is '1,500'; use a decimal point and no thousands separator"),
-        ("training.learning_rate", "0,002", "is '0,002'; use a decimal point and no thousands separator"),
+        ("node.node_id", "no", 'is no; YAML does not read that as text, so put it in quotes: "no"'),
+        ("node.data_dir", "~", 'is ~; YAML does not read that as text, so put it in quotes: "~"'),
+        ("jobs.lease_seconds", "5:00", "is '5:00'; use a number"),
+        ("node.data_dir", "/data\u00a0# why", "has a no-break space"),
+        ("training.steps", "1.500", "is 1.500; use 1500, or 1 if you meant a decimal point"),
+        ("training.steps", "'1.000'", "is '1.000'; use a whole number"),
+        ("training.steps", "1,500", "is '1,500'; use a whole number"),
+        ("training.learning_rate", "0,002", "is '0,002'; use a number"),
         ("training.steps", "''", "is ''; use a whole number from 0 to 10000000"),
         ("training.steps", f"'{'9' * 5000}'", "use a whole number from 0 to 10000000"),
     ],
@@ -92,15 +80,9 @@ def test_a_value_that_is_not_clear_is_refused_with_what_to_write(said, path, wri
     assert message in str(raised.value)
 
 
-def test_json_with_tabs_is_yaml(tmp_path: Path):
-    file = tmp_path / "loop.json"
-    file.write_text('{\n\t"training": {\n\t\t"steps": 5\n\t}\n}\n\t\n')
-    assert load_settings(file, environment={}).settings.training.steps == 5
-
-
 def test_flags_and_requests_accept_the_same_numbers_as_files():
-    assert parse_override("training.steps=0x100") == ("training.steps", 256)
-    assert parse_patch({}, {"seed": "0x10", "jobs.lease_seconds": "5:00"}, ()).values == {
+    assert parse_override("training.steps=1e3") == ("training.steps", 1000)
+    assert parse_patch({}, {"seed": "016", "jobs.lease_seconds": "3e2"}, ()).values == {
         "seed": 16,
         "jobs.lease_seconds": 300,
     }
@@ -108,7 +90,7 @@ def test_flags_and_requests_accept_the_same_numbers_as_files():
 
 def test_a_name_on_the_command_line_needs_no_quotes_of_yaml():
     assert parse_override("node.node_id=0123") == ("node.node_id", "0123")
-    with pytest.raises(ConfigError, match=r"^command line:1: training\.steps is '1\.000'; use 1000"):
+    with pytest.raises(ConfigError, match=r"^command line:1: training\.steps is 1\.000; use 1000"):
         parse_override("training.steps=1.000")
 
 

@@ -24,14 +24,11 @@ FORMS = {
     "with the line ends of Windows": LINES.replace("\n", "\r\n").encode(),
     "with the line ends of old Macs": LINES.replace("\n", "\r").encode(),
     "with a byte-order mark": LINES.encode("utf-8-sig"),
-    "in UTF-16": LINES.encode("utf-16"),
     "pretty-printed": PRETTY.encode(),
-    "pretty-printed in UTF-16 by Windows": PRETTY.replace("\n", "\r\n").encode("utf-16"),
-    "indented with no-break spaces": PRETTY.replace("  ", "\u00a0\u00a0").encode(),
+    "pretty-printed by Windows": PRETTY.replace("\n", "\r\n").encode("utf-8-sig"),
     "as a list": json.dumps(GAMES, indent=1).encode(),
     "joined, each with its byte-order mark": b"\n".join(json.dumps(game).encode("utf-8-sig") for game in GAMES),
     "compressed": gzip.compress(LINES.encode()),
-    "compressed in UTF-16": gzip.compress(LINES.encode("utf-16")),
 }
 
 
@@ -58,11 +55,12 @@ def test_games_have_the_line_where_they_begin(tmp_path):
     [
         (
             b'{"id": "caf\xe9"}',
-            r"byte 11 \(line 1\) is not UTF-8; it may be from a Windows code page; save the file as UTF-8",
+            r"not UTF-8 at byte 11; if this is a text file, save it as UTF-8",
         ),
-        (b'{"id": 1}\n{"id": "caf\xe9"}', "from line 2 on: .* is not UTF-8"),
-        ("{}".encode("utf-16-le"), "UTF-16 without a byte-order mark; save the file as UTF-8"),
+        (b'{"id": 1}\n{"id": "caf\xe9"}', "from line 2 on: not UTF-8"),
+        ("{}".encode("utf-16-le"), "games.json:1: not valid JSON"),
         (b'{"id": 1}\n{\n"id": 1,\n}', "games.json:3: not valid JSON: .*trailing comma.*, at column 8"),
+        (b'{"id": 1}\n{"n": 2, "id": 1, "id": 2}', "from line 2 on, a game has the key 'id' twice"),
         (b'{"id": 1}\n{"id"', "games.json:2: not valid JSON: .*, at its end"),
         (b"[" * 100_000, "games.json:1: the JSON is nested too deeply to be a game record"),
         (b"{}\n[{}, 7]", "games.json:2: a game must be a JSON object"),

@@ -15,10 +15,10 @@ SPEC = {"kind": "training", "game": "hex8_2p", "data": ["shards"], "out": "run",
 def test_a_spec_may_have_a_byte_order_mark_and_choices_in_capitals(tmp_path: Path):
     path = tmp_path / "spec.json"
     typed = SPEC | {"size": "Nano", "device": "CPU", "precision": " BF16"}
-    path.write_bytes(json.dumps(typed, indent=2).encode("utf-16"))
+    path.write_bytes(json.dumps(typed, indent=2).encode("utf-8-sig"))
     assert read_spec(path) == TrainingSpec(**SPEC, device="cpu", precision="bf16")
     path.write_bytes(json.dumps(SPEC | {"out": "M\u00fcll"}, ensure_ascii=False).encode("cp1252"))
-    with pytest.raises(StorageError, match=r"spec\.json: .* is not UTF-8.*; save the file as UTF-8"):
+    with pytest.raises(StorageError, match=r"spec\.json: not UTF-8.*save it as UTF-8"):
         read_spec(path)
 
 

@@ -207,15 +207,14 @@ def test_a_file_that_holds_no_vectors_is_refused(tmp_path, content):
         verify_vectors([tmp_path], print)
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_vectors_are_read_in_each_encoding_that_the_file_names(tmp_path, encoding):
-    (tmp_path / "own.vectors.json").write_text(json.dumps({"vectors": [CAPTURE]}), encoding)
+def test_vectors_may_have_a_byte_order_mark(tmp_path):
+    (tmp_path / "own.vectors.json").write_text(json.dumps({"vectors": [CAPTURE]}), "utf-8-sig")
     assert verify_vectors([tmp_path], print) == 0
 
 
 def test_a_code_page_is_named_as_the_cause(tmp_path):
     (tmp_path / "own.vectors.json").write_bytes('{"vectors": [{"id": "é"}]}'.encode("cp1252"))
-    with pytest.raises(StorageError, match=r"own\.vectors\.json: .* save the file as UTF-8"):
+    with pytest.raises(StorageError, match=r"own\.vectors\.json: .* save it as UTF-8"):
         verify_vectors([tmp_path], print)
 
 

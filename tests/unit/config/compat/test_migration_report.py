@@ -49,7 +49,7 @@ RINGRIFT_ADVERTISE_HOST=127.0.0.3
 RINGRIFT_ADVERTISE_PORT=40001
 RINGRIFT_CLUSTER_AUTH_TOKEN_FILE=/etc/ring rift/token
 RINGRIFT_P2P_VOTERS=a,b
-AWS_SECRET_ACCESS_KEY="hunter2"$MORE
+AWS_SECRET_ACCESS_KEY="hunter2$MORE"
 """
 HOSTS = """
 p2p_voters: [a]
@@ -159,7 +159,7 @@ def test_a_node_never_loses_its_only_peer():
 
 @pytest.mark.parametrize("is_older", [False, True])
 def test_all_errors_of_both_files_are_reported_at_once(is_older):
-    text = "training.stpes: 1\ntrainig: {}\nnode.zzz: 1\nseed: 010\nprofile: x\ntraining.batch_size: 1\ngames: [a, b]\n"
+    text = "training.stpes: 1\ntrainig: {}\nnode.zzz: 1\nseed: 1:0\nprofile: x\ntraining.batch_size: 1\ngames: [a, b]\n"
     conf = "RINGRIFT_P2PPORT=1\nhunter2\nRINGRIFT_DEBUG=maybe\nRINGRIFT_P2P_PEERS=a:b\n"
     file, node_conf = write("a.yaml", text + "log_dir: x" * is_older), write("b.conf", conf + "NODE_ID=a" * is_older)
     with pytest.raises(ConfigError) as raised:
@@ -199,8 +199,8 @@ def test_a_converted_file_has_the_same_settings_and_no_warning(suffix, text):
 
 
 def test_a_converted_file_keeps_tokens():
-    convert(str(write("p2p.env", "NODE_ID=a\nRINGRIFT_ADMIN_TOKEN='hunter2 $\"\\'")), "-o", "new")
-    assert read_node_conf(Path("new")).variables["RINGRIFT_ADMIN_TOKEN"].text == 'hunter2 $"\\'
+    convert(str(write("p2p.env", "NODE_ID=a\nRINGRIFT_ADMIN_TOKEN='hunter2 $\"'")), "-o", "new")
+    assert read_node_conf(Path("new")).variables["RINGRIFT_ADMIN_TOKEN"].text == 'hunter2 $"'
 
 
 def test_a_converted_hosts_file_keeps_unused_machines():

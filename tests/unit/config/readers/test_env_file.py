@@ -60,19 +60,16 @@ def test_it_goes_before_the_file_and_after_the_environment(said, tmp_path: Path)
         ("a", "a"),
         ("'a'", "a"),
         ('"a"', "a"),
-        (r"\a", "a"),
-        (r"a\\b", r"a\b"),
-        (r"'a\b'", r"a\b"),
-        (r'"a\b"', r"a\b"),
-        (r'"a\"b\\c\$d\`e"', r'a"b\c$d`e'),
-        ('a "b" #c', 'a "b" #c'),
+        ('a "b"', 'a "b"'),
+        ('"a" # why', "a"),
+        ("$HOME/a#b", "$HOME/a#b"),
         ("'a  #;b'", "a  #;b"),
         ("a=b", "a=b"),
         ("'' ", ""),
         ("", ""),
     ],
 )
-def test_quotes_and_backslashes_are_those_of_systemd(written, value, tmp_path: Path):
+def test_quotes_are_removed_and_nothing_is_expanded(written, value, tmp_path: Path):
     path = tmp_path / "node.conf"
     path.write_text(f"RINGRIFT_CACHE_DIR={written}\n")
     found = {name: it.text for name, it in read_node_conf(path).variables.items()}
@@ -84,21 +81,24 @@ def test_quotes_and_backslashes_are_those_of_systemd(written, value, tmp_path: P
     [
         ("\nsecret", "node.conf:2: this line is not a setting; use NAME=VALUE, or put `#` before a comment"),
         ("PATH=/bin", "unknown variable 'PATH'; docs/reference/configuration.md lists all variables"),
-        ("=x", "unknown variable ''; docs/"),
+        ("=x", "node.conf:1: this line is malformed"),
         ("RINGRIFT_P2PPORT=1", "unknown variable 'RINGRIFT_P2PPORT'; did you mean RINGRIFT_P2P_PORT?"),
-        ("set RINGRIFT_P2P_PORT=1", "unknown variable 'set RINGRIFT_P2P_PORT'; did you mean RINGRIFT_P2P_PORT?"),
+        ("set RINGRIFT_P2P_PORT=1", "node.conf:1: this line is malformed"),
         ("ringrift_p2p_port=1", "unknown variable 'ringrift_p2p_port'; did you mean RINGRIFT_P2P_PORT?"),
         ("RINGRIFT_P2P_PORT=x", "node.conf:1: RINGRIFT_P2P_PORT is 'x'; use a port from 1 to 65535"),
         ("RINGRIFT_DEBUG=true#why", "node.conf:1: RINGRIFT_DEBUG is 'true#why'; use true or false"),
         ("RINGRIFT_P2P_PORT=1\nRINGRIFT_P2P_PORT=2", "node.conf:2: RINGRIFT_P2P_PORT is already set in node.conf:1"),
-        ("RINGRIFT_NODE_ID='a", "node.conf:1: a quote is not closed"),
-        ('RINGRIFT_NODE_ID="a\\"', "node.conf:1: a quote is not closed"),
-        ("RINGRIFT_NODE_ID='a'b", "node.conf:1: there is text after the closing quote"),
-        ("RINGRIFT_NODE_ID=a\\\nb", "node.conf:1: the line ends with a backslash"),
+        ("RINGRIFT_NODE_ID='a", "node.conf:1: this line is malformed"),
+        ('RINGRIFT_NODE_ID="a\\"', "node.conf:1: this line is malformed"),
+        ("RINGRIFT_NODE_ID='a'b", "node.conf:1: this line is malformed"),
+        ("RINGRIFT_NODE_ID=a\\\nb", "node.conf:1: this line is malformed"),
+        ("RINGRIFT_NODE_ID='a\nb'", "node.conf:1: this line is malformed"),
+        ("RINGRIFT_CACHE_DIR=a\\ b", "node.conf:1: RINGRIFT_CACHE_DIR contains a backslash"),
+        ("RINGRIFT_CACHE_DIR=/a #b", "node.conf:1: `#` may be part of RINGRIFT_CACHE_DIR; put the value in quotes"),
         ("RINGRIFT_NODE_ID=a\x1b", "node.conf:1: RINGRIFT_NODE_ID contains a control character"),
         (
             b"\n\nRINGRIFT_NODE_ID=\xff",
-            "node.conf: byte 19 (line 3) is not UTF-8; it may be from a Windows code page; save",
+            "node.conf: not UTF-8 at byte 19",
         ),
         (b"#" * (FILE_BYTES_MAX + 1), "node.conf: larger than 64 KiB"),
     ],
@@ -115,7 +115,6 @@ CLEAR = "RINGRIFT_NODE_ID=gpu-1\nRINGRIFT_P2P_PORT=8771\nRINGRIFT_DEBUG=true\n"
     [
         CLEAR.replace("\n", "\r"),
         CLEAR.replace("\n", "\r\n").encode("utf-8-sig"),
-        CLEAR.encode("utf-16"),
         CLEAR.replace("=", "\u00a0=\u00a0"),
         CLEAR.replace("\n", "\u00a0\t\n"),
         CLEAR.replace("\n", " # why\n"),

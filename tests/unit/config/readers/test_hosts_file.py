@@ -26,7 +26,7 @@ def test_the_example_is_read_whole():
 
 def test_a_file_with_more_than_is_needed_is_read_and_the_rest_is_named(tmp_path: Path):
     text = "\ufeffp2p_voters: [a]\r\nhosts:\r\n  a:\r\n    ssh_host: 10.0.0.1\r\n    gpu_vram_gb: 80\r\n  b:\r\n"
-    found = read(tmp_path, text, "utf-16")
+    found = read(tmp_path, text)
     assert [(it.name, it.ssh_host) for it in found.hosts] == [("a", "10.0.0.1"), ("b", "b")]
     assert [it.rpartition("hosts.yaml")[2] for it in found.ignored_entries] == [
         ":1: 'p2p_voters'",
@@ -34,8 +34,14 @@ def test_a_file_with_more_than_is_needed_is_read_and_the_rest_is_named(tmp_path:
     ]
 
 
+def test_a_forgotten_value_is_refused_and_null_selects_the_default(tmp_path: Path):
+    with pytest.raises(ConfigError, match=r"hosts\.yaml:1: hosts\.a\.ssh_user is empty"):
+        read(tmp_path, "hosts: {a: {ssh_user: }}")
+    assert read(tmp_path, "hosts: {a: {ssh_user: null}}").hosts[0].ssh_user is None
+
+
 def test_an_inventory_with_fields_of_its_own_is_read_with_a_warning(tmp_path: Path):
-    found = read(tmp_path, "site: {city: Oslo}\nhosts: {a: {ssh_host: 10.0.0.1, ssh_port: 0x16, rack: 3}}")
+    found = read(tmp_path, "site: {city: Oslo}\nhosts: {a: {ssh_host: 10.0.0.1, ssh_port: '22', rack: 3}}")
     assert [(host.ssh_host, host.ssh_port) for host in found.hosts] == [("10.0.0.1", 22)]
     assert "site, hosts.*.rack" in found.migration.warnings[0]
 

@@ -30,11 +30,6 @@ def test_a_file_without_a_comment_needs_conversion_only_if_its_net_was_wrapped(t
     assert file_types.needs_conversion(write_archive(tmp_path / "net.pth", name)) == is_wrapped
 
 
-@pytest.mark.parametrize(("names", "kind"), [([], "ZIP"), (["a.npy", "b.txt"], "ZIP"), (["a.npy"], "NumPy")])
-def test_a_numpy_archive_has_only_arrays(names, kind):
-    assert kind in file_types.describe_wrong_zip_type(names)
-
-
 def test_a_file_that_cannot_be_read_has_no_default_size(tmp_path):
     with pytest.raises(UnreadableError):
         file_types.read_net_size(tmp_path)

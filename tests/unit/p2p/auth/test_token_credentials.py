@@ -71,7 +71,6 @@ def test_a_token_comes_from_its_variable_before_its_file(tmp_path: Path):
     "content",
     [
         f"{ADMIN}\r\n".encode("utf-8-sig"),
-        f"{ADMIN}\n".encode("utf-16"),
         f"\n  {ADMIN}\u00a0\r".encode(),
         f'"{ADMIN}"'.encode(),
         f"# of the cellar\n{ADMIN} # do not share\n".encode(),
