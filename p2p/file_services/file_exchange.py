@@ -52,7 +52,7 @@ class PeerFileExchange(FileExchangeContext):
         self._source = VerifyingShardFetcher(self, self.reader)
         self.guest_shards = GuestShardSource(self)
         self.replicator = GuestReplicator(self, self.game_counter)
-        self.auditor = Auditor(self, self.guest_shards)
+        self.auditor = Auditor(self, self.guest_shards, self.reader)
         self.audits = AuditDispatcher(self, self.auditor)
 
         self.shards = ShardReplicator(self, self._source, self.guest_shards)

@@ -7,6 +7,7 @@ import asyncio
 import hashlib
 import secrets
 from collections.abc import Sequence
+from itertools import accumulate
 from math import ceil
 from pathlib import Path
 from time import monotonic
@@ -21,7 +22,7 @@ from p2p.exchange.shard_reader import RESPONSE_S, ShardReaderProcess
 from p2p.exchange.transfer.download_installer import validate_shard_manifest
 from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.transport.client.signed_calls import CallError
-from ringrift_core.audit.cheat_detection import LAST_SAMPLES, AuditCounts, CheatingTest
+from ringrift_core.audit.cheat_detection import LAST_SAMPLES, AuditCounts, CheatingTest, CusumChart
 from ringrift_core.audit.reader_messages import ShardCheckRequest
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, MANIFEST_BYTES_MAX, MANIFEST_SUFFIX, ShardManifest
@@ -30,12 +31,17 @@ from ringrift_core.storage import make_folder, write_atomic
 DOWNLOAD_S = 120.0
 AUDIT_S = RESPONSE_S  # timeout of a whole audit, however slow a search turns out to be
 SHARDS_MAX = 64  # most shards that one audit reads
+# A screening spreads its games over as many shards as fit in SCREENED_BYTES, which are two of a GPU's.
+SCREENED_BYTES = 3_500_000
+SCREENED_SHARDS_MIN = 2
+SCREENED_SHARDS_MAX = 8
 
 
 class Auditor:
     """Carries out one audit at a time."""
 
-    def __init__(self, files: FileExchangeContext, shards: GuestShardSource) -> None:
+    def __init__(self, files: FileExchangeContext, shards: GuestShardSource, reader: ShardReaderProcess) -> None:
+        self._reader = reader
         self._files = files
         self._node = files.node
         self._shards = shards
@@ -45,19 +51,16 @@ class Auditor:
         """Check the games that a request names."""
         if self._lock.locked():
             return AuditResult(error=f"{self._node.name} is busy with another audit")
-        reader = ShardReaderProcess()  # ends with the audit, freeing its memory
         async with self._lock:
             try:
                 async with asyncio.timeout(AUDIT_S):
-                    return await self._audit_shard_sample(request, reader)
+                    return await self._audit_shard_sample(request)
             except TimeoutError:
                 return AuditResult(error=f"{self._node.name} did not finish the audit within {AUDIT_S:g} s")
             except (CallError, StorageError) as error:
                 return AuditResult(error=str(error))
-            finally:
-                await reader.close()
 
-    async def _audit_shard_sample(self, request: AuditRequest, reader: ShardReaderProcess) -> AuditResult:
+    async def _audit_shard_sample(self, request: AuditRequest) -> AuditResult:
         """Audit a guest's shards until enough games are checked, the time is up, or a fault is found."""
         listed_refs = await self._shards.fetch_shard_listing(
             request.guest, f"/cluster/shards?after={int(request.after)}"
@@ -70,11 +73,14 @@ class Auditor:
         deadline = monotonic() + request.time_limit_s
         read_games = 0
         auditable = 0
-        for ref in _sort_shards_for_audit(refs, request)[:SHARDS_MAX]:
-            if games_left <= 0 or monotonic() >= deadline or CheatingTest().find_violation(compared):
+        ordered = _sort_shards_for_audit(refs, request)[:SHARDS_MAX]
+        spread = 1 if request.is_confirmation else _count_screened_shards(ordered)
+        for number, ref in enumerate(ordered):
+            if games_left <= 0 or monotonic() >= deadline or _is_conclusive(compared, request):
                 break
+            games = ceil(games_left / max(1, spread - number))
             try:
-                result = await self._audit_shard(request.guest, ref, games_left, deadline, reader)
+                result = await self._audit_shard(request.guest, ref, games, deadline)
             except (CallError, FetchError) as failure:
                 result = AuditResult(error=str(failure))
             if result.invalid:
@@ -86,9 +92,7 @@ class Auditor:
             games_left -= ceil(result.compared.rows / LAST_SAMPLES)
         return AuditResult(compared=compared, games=read_games, auditable=auditable, error=error)
 
-    async def _audit_shard(
-        self, guest: str, ref: FileRef, games: int, deadline: float, reader: ShardReaderProcess
-    ) -> AuditResult:
+    async def _audit_shard(self, guest: str, ref: FileRef, games: int, deadline: float) -> AuditResult:
         """Download one shard and audit at most `games` of its games. The download is deleted afterwards."""
         manifest_bytes = await self._download_blob(guest, ref.manifest or "", MANIFEST_BYTES_MAX)
         validate_shard_manifest(manifest_bytes, ref.sha256, ref.game)
@@ -111,7 +115,7 @@ class Auditor:
             query = ShardCheckRequest(
                 shard=path, replay=True, player=player, share=1.0, games_max=games, limit_s=left_s
             )
-            response = await reader.query(query)
+            response = await self._reader.query(query)
         finally:
             await asyncio.to_thread(remove_shard, path)
 
@@ -130,13 +134,27 @@ class Auditor:
 
 
 def _sort_shards_for_audit(refs: Sequence[FileRef], request: AuditRequest) -> list[FileRef]:
-    """Order shards for an audit: at random, weighted by their samples.
+    """Order shards for an audit: one of the newest, because a fault may be recent, then at random by their samples.
 
-    A confirmation instead takes the suspected shard and then the newest ones, because the fault may be recent.
+    A confirmation instead takes the suspected shard and then the newest ones.
     """
     if request.is_confirmation:
         return sorted(refs, key=lambda ref: (ref.sha256 != request.shard, ref.newest_first_key))
-    return sorted(refs, key=lambda ref: secrets.SystemRandom().expovariate(ref.rows))
+    shuffled = sorted(refs, key=lambda ref: secrets.SystemRandom().expovariate(ref.rows))
+    newest = max(shuffled, key=lambda ref: ref.at, default=None)
+    return sorted(shuffled, key=lambda ref: ref is not newest)
+
+
+def _count_screened_shards(ordered: Sequence[FileRef]) -> int:
+    fitting = sum(size_bytes <= SCREENED_BYTES for size_bytes in accumulate(ref.size_bytes for ref in ordered))
+    return min(len(ordered), SCREENED_SHARDS_MAX, max(SCREENED_SHARDS_MIN, fitting))
+
+
+def _is_conclusive(compared: AuditCounts, request: AuditRequest) -> bool:
+    """Whether an audit has found a fault. A screening must end then, or earlier, honest games would outweigh it."""
+    if request.is_confirmation:
+        return bool(CheatingTest().find_violation(compared))
+    return CusumChart().with_sample(compared).is_alarming
 
 
 def _store_shard(path: Path, arrays: bytes, manifest: bytes) -> None:

@@ -1,8 +1,5 @@
 """An auditor reports what it finds in a guest's shards, and never blames the guest for its own problems."""
 
-from types import SimpleNamespace
-from unittest.mock import AsyncMock
-
 import pytest
 
 from managers.audit.schedule import CONFIRMATION_S, AuditRequest, AuditResult
@@ -12,7 +9,7 @@ from p2p.exchange.audits.shard_acceptance import JOB_LAG_S
 from ringrift_core.audit.cheat_detection import AuditCounts
 from ringrift_core.audit.reader_messages import ShardCheckResponse
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, selfplay
-from tests.support.nodes.exchange_node import RENTED, fake_shard
+from tests.support.nodes.exchange_node import RENTED, SHARD_BYTES, fake_shard
 
 NEW, OLD, OLDEST = fake_shard(1), fake_shard(2), fake_shard(3)
 TWO_GAMES = AuditCounts(targets=(8, 4), rows=12)
@@ -95,9 +92,20 @@ def test_a_hanging_audit_excludes_others_until_it_times_out(node):
     assert "did not finish" in node.run(hanging).error
 
 
-def test_an_audit_that_fails_closes_its_reader(node, monkeypatch):
-    reader = SimpleNamespace(close=AsyncMock())
-    monkeypatch.setattr(auditor, "ShardReaderProcess", lambda: reader)
+def test_an_unreachable_guest_is_an_error(node):
     node.peers[RENTED].is_down = True
     assert audit(node) == AuditResult(error="peer: is down")
-    reader.close.assert_awaited_once()
+
+
+@pytest.mark.parametrize(("shards_that_fit", "games"), [(3, [2, 2, 2]), (0, [3, 4, 2])])
+def test_a_screening_begins_with_the_newest_shard_and_spreads_its_games(node, monkeypatch, shards_that_fit, games):
+    monkeypatch.setattr(auditor, "SCREENED_BYTES", shards_that_fit * SHARD_BYTES)
+    audit(node, is_confirmation=False)
+    assert node.checks[0].shard.stem == NEW.ref.stem
+    assert [check.games_max for check in node.checks] == games
+
+
+def test_a_screening_ends_with_an_alarming_shard_so_that_older_ones_do_not_hide_it(node):
+    suspicious = AuditCounts(choices=(0, 13), rows=12)
+    node.check_response = ShardCheckResponse(games=2, auditable=20, compared=suspicious)
+    assert audit(node, is_confirmation=False).compared == suspicious
