@@ -21,13 +21,16 @@ from time import process_time
 
 from managers.audit.valid_ratings import with_valid_ratings
 from managers.deciders.learning.measured_gains import find_gains
+from managers.machine.gpu_rates import RATES
 from managers.rental import auto_scaling
 from managers.rental.ledger import Ledger, RentalEndCause
 from managers.rental.offer_ranking import MatchedOffer
+from managers.rental.traffic_costs import INSTALL_GB
 from managers.state.records.rating_lookups import find_start_strength, list_strengths
 from ringrift_core.evaluation.ratings.gains import GAIN_MIN_ELO, judge_gain
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.ladder import EXPERT_ELOS
+from ringrift_core.units import GB
 from tests.clouds.market import HOUR, SEARCH_ROWS_MAX
 from tests.sim.cluster.learning_curves import CURVES, Experience
 from tests.sim.cluster.night_figures import Figure, describe, list_cost_figures
@@ -72,7 +75,15 @@ def list_work_figures(night: NightResult) -> Iterator[Figure]:
     training_s = sum(node.training_gpu_s for node in rented)
     rented_s = sum(machine.ended_at - machine.made_at for machine in night.fleet.market.every.values())
     yield Figure("samples per dollar, millions", measure_samples_per_dollar(night) / 1e6)
-    yield Figure("GPUs busy with selfplay and training, %", 100 * (selfplay_s + training_s) / rented_s)
+    yield Figure("GPUs busy with selfplay and training, %", 100 * (selfplay_s + training_s) / rented_s, least=90)
+    played_s = sum(output.played_s for node in rented for output in node.disk.values())
+    written_s = sum(shard.played_s for node in rented for shard in node.written)
+    yield Figure("selfplay in games that were never finished, %", 100 * (1 - written_s / played_s), most=5)
+    first_verdict_s = max(night.first_verdicts.get(game, inf) for game in sim.settings.games)
+    yield Figure("minutes until every game has its first verdict", first_verdict_s / 60, most=60)
+    traffic_bytes = sum(node.link.up.carried.total() + node.link.down.carried.total() for node in rented)
+    running_gb = traffic_bytes / GB - INSTALL_GB * len(rented)
+    yield Figure("traffic of a machine each way, GB per hour", running_gb / 2 / (rented_s / HOUR))
     yield Figure(
         "positions evaluated per dollar, millions", sum(node.selfplay_positions for node in rented) / 1e6 / bill
     )
@@ -194,6 +205,7 @@ def main() -> int:
     gc.disable()  # a collection would visit all simulated machines, and count as the owner's time
 
     results = json.loads(options.results.read_text()) if options.results and options.results.exists() else {}
+    print("Simulated with these rates:", *(f"  {rate.value:g} {rate.unit} ({rate.source})" for rate in RATES), sep="\n")
     missed = 0
     for seed, budget, curve in product(options.seeds, options.budgets, options.curves):
         name = f"{curve}, {budget} dollars, seed {seed}{', by price' if options.by_price else ''}"

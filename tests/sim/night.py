@@ -93,6 +93,7 @@ class NightResult:
     faulty: dict[str, float] = field(default_factory=dict)  # nodes, and since when in unix seconds
     bills: list[tuple[float, float]] = field(default_factory=list)  # time and dollars
     paused_nets: dict[str, str] = field(default_factory=dict)  # each game's net when it was first paused or ended
+    first_verdicts: dict[str, float] = field(default_factory=dict)  # when each game's first gauntlet had ended
 
 
 ALL = [
@@ -203,6 +204,9 @@ def _poll(night: NightResult) -> None:
     useful = min(fleet.settings.max_nodes, inf if fleet.renter.useful is None else fleet.renter.useful)
     night.polls.append((sim.t, len(fleet.ours()), working, useful))
     night.bills.append((sim.t, fleet.bill()))
+    for game, learner in sim.state.learners.items():
+        if game not in night.first_verdicts and any(net.gauntlet for net in learner.nets.values()):
+            night.first_verdicts[game] = sim.t
     ledger = fleet.renter.ledger
     for game in sim.settings.games if ledger.end else ledger.paused_games:
         night.paused_nets.setdefault(game, sim.state.learner(game).player)

@@ -100,7 +100,6 @@ class FakeNode:
     selfplay_gpu_s: float = 0.0  # for which its selfplay has kept a GPU busy
     selfplay_positions: float = 0.0  # that its selfplay has evaluated
     training_gpu_s: float = 0.0  # for which its finished runs have kept a GPU busy
-    owed_s: float = 0.0  # core-seconds that audits take from its selfplay
     played_s: dict[str, float] = field(default_factory=dict)  # core-seconds of selfplay, by configuration
     _changed: dict[str, None] = field(default_factory=dict)  # jobs that it has yet to look up in the state
     _is_woken: bool = False
@@ -441,14 +440,12 @@ class FakeNode:
             if attempt.played_t < t and not attempt.stopped:
                 job, cores = attempt.job, self._count_cores(attempt.job)
                 core_s, attempt.played_t = (t - attempt.played_t) * cores, t
-                audit_s = 0.0 if job.gpus else min(self.owed_s, core_s / 2)
-                self.owed_s -= audit_s
-                work = (core_s - audit_s) / cores * attempt.games_per_s
+                work = core_s / cores * attempt.games_per_s
                 self.selfplay_gpu_s += work * attempt.gpu_s_per_game
                 self.selfplay_positions += work * attempt.positions_per_game
                 total = sums.setdefault(job.task.game, [0.0, 0.0, 0.0, 0.0])
                 total[0] += work
-                total[1] += (core_s - audit_s) / self.cores
+                total[1] += core_s / self.cores
                 total[2] += attempt.slots
                 total[3] += work * attempt.rows_per_game
                 self.disk[job.task.game].net = attempt.net

@@ -133,14 +133,6 @@ class GpuMachines(CpuMachines):
         draws_per_s = gpu_rates.training_draws_per_s(work.game, work.size) * gpu_rates.gpu_speed(self.model)
         return max(gpu_rates.SHORTEST_STEP.value, samples / draws_per_s)
 
-    def match_s(self, games: int, work: Workload, sims: int) -> float:
-        """The GPU time of a match between two nets."""
-        return games * self.gpu_s_per_game(sims, work)
-
-    def match_share(self, work: Workload) -> float:
-        """The share of a GPU that a match gets, which one core feeds."""
-        return self.position_s(work) / (self.position_s(work) + CPU_SEARCH_COST / CPU_POSITIONS_PER_S)
-
 
 @cache
 def decisions_per_game(game: str) -> int:

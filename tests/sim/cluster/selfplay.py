@@ -15,6 +15,7 @@ class SelfplayOutput:
     in_play: float = 0.0  # work in unfinished games, in whole games
     in_play_s: float = 0.0  # the machine-seconds that it took
     played_t: float = 0.0
+    played_s: float = 0.0  # machine-seconds, ever
     finishing: float = 0.0  # finished games for each game of work, lately
     finished: float = 0.0  # games that are not in a shard yet
     finished_rows: float = 0.0
@@ -29,6 +30,7 @@ class SelfplayOutput:
 
         Returns whether `finishing` has changed.
         """
+        self.played_s += machine_s
         if t - self.played_t > AGE_MAX_S:
             self.in_play = self.in_play_s = 0.0
         total, total_s, half = self.in_play + work, self.in_play_s + machine_s, slots / 2

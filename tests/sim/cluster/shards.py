@@ -12,9 +12,12 @@ from math import ceil
 from random import Random
 from typing import TYPE_CHECKING
 
+from managers.machine.gpu_rates import SAMPLE_BYTES
+from managers.runtime.token_bucket import TokenBucket
 from managers.state.records.tasks import TrainingTask
-from p2p.exchange.audits.shard_acceptance import replay_window_start
-from p2p.exchange.audits.shard_source import ARCHIVE_BYTES_S, ARCHIVE_FILE_BYTES
+from p2p.exchange.audits.guest_replicator import COPY_BURST_BYTES, COPY_BYTES_S
+from p2p.exchange.audits.shard_acceptance import replay_window_start, unread_shards_start
+from p2p.exchange.audits.shard_source import ARCHIVE_BYTES_S, ARCHIVE_FILE_BYTES, HANDOVER_BYTES
 from p2p.exchange.replication.placement import choose_copy_targets
 from p2p.exchange.retention.shard_retention import choose_guest_evictions, find_expired_shards
 from p2p.file_services.job_inputs import AT_ONCE
@@ -26,7 +29,7 @@ if TYPE_CHECKING:
     from tests.sim.cluster.fake_node import FakeNode
     from tests.sim.cluster.simulator import ClusterSim
 
-DECISION_BYTES, FILE_BYTES, LISTING_BYTES = 27, 4000, 400  # measured on hex8_2p
+FILE_BYTES, LISTING_BYTES = 4000, 400  # measured on hex8_2p
 RETENTION_S = 600.0  # while a disk has space; otherwise it runs with each shard
 
 
@@ -82,6 +85,7 @@ class ShardPlacement:
         self.by_game: dict[str, list[Shard]] = defaultdict(list)  # oldest first
         self.held: dict[str, dict[Shard, Replica]] = defaultdict(dict)  # by node
         self._archive_t = 0.0
+        self._copy_budgets = defaultdict[str, TokenBucket](lambda: TokenBucket(COPY_BYTES_S, COPY_BURST_BYTES))
         sim.every(RETENTION_S * sim.plan.coarseness, self._apply_retention)
 
     def write(self, node: "FakeNode", shard: Shard) -> None:
@@ -89,7 +93,7 @@ class ShardPlacement:
         sim = self._sim
         shard.sha256 = f"{self._rng.getrandbits(64):016x}"
         shard.files = max(sim.plan.coarseness, ceil(shard.rows / MERGED_SAMPLES_MAX))
-        shard.size_bytes = shard.games * decisions_per_game(shard.game) * DECISION_BYTES + shard.files * FILE_BYTES
+        shard.size_bytes = shard.games * decisions_per_game(shard.game) * SAMPLE_BYTES.value + shard.files * FILE_BYTES
         self.by_game[shard.game].append(shard)
         self._store(node, shard)
         if node.missing_bytes > 0:
@@ -107,6 +111,12 @@ class ShardPlacement:
         """Copy again what a node holds that is leaving or has gone."""
         for shard in list(self.held[node.name]):
             self._replicate(shard)
+        if node.is_audited and node.reachable:  # only the traffic counts, since no simulated rental follows this one
+            for game in self.by_game:
+                own_bytes = sum(
+                    copy.size_bytes for copy in self.held[node.name].values() if copy.own and copy.game == game
+                )
+                node.link.send(self._sim.owner.link, self._sim.t, min(own_bytes, HANDOVER_BYTES), "archive")
 
     def erase(self, node: "FakeNode") -> None:
         """A machine has been destroyed with its disk."""
@@ -153,8 +163,11 @@ class ShardPlacement:
         holders = [name for name in shard.holders if sim.nodes[name].reachable]
         if not holders or shard.maker in sim.verification.withdrawn:
             return
+        budget = self._copy_budgets[shard.maker]
         if sim.nodes[shard.maker].is_audited:
-            names = living.guest_ring.successors([shard.maker]) if shard.maker in holders else ()
+            must_survive = shard.maker in living.draining and shard.at >= unread_shards_start(sim.state, shard.game)
+            is_copied = shard.maker in holders and (must_survive or budget.fill_fraction(sim.t))
+            names = living.guest_ring.successors([shard.maker]) if is_copied else ()
         else:
             names = choose_copy_targets(
                 shard, [(name, self.held[name][shard]) for name in holders], living.without_audited_guests
@@ -162,6 +175,7 @@ class ShardPlacement:
         for name in sorted(names):
             if name not in shard.holders and sim.nodes[name].reachable:
                 self._copy(shard, sim.nodes[name], "copies")
+                budget.spend(shard.size_bytes, sim.t)
 
     def _copy(self, shard: Shard, receiver: "FakeNode", purpose: str) -> float:
         sim = self._sim

@@ -8,12 +8,15 @@ import numpy as np
 from managers.audit.schedule import AuditAssignment, AuditResult, AuditSchedule
 from managers.audit.time_budget import new_verification_budget, verification_time_limit_s
 from managers.deciders.learning.promotion_controller import PromotionBlocker
+from managers.jobs.spec_builder import GPU_PACK_S
 from managers.promotion.gauntlet_verifier import VERIFYING
 from managers.state.records.learners import Learner, NetRecord
 from managers.state.records.tasks import GauntletOutcome, GauntletTask
+from p2p.exchange.audits.auditor import SCREENED_SHARDS_MIN
 from ringrift_core.audit import gauntlet
 from ringrift_core.audit.cheat_detection import AuditCounts, CheatingTest
-from tests.sim.cluster.machine_speeds import Workload, relative_game_cost
+from ringrift_core.selfplay.spool import PACK_S
+from tests.sim.cluster.machine_speeds import relative_game_cost
 from tests.sim.cluster.shards import Shard
 
 if TYPE_CHECKING:
@@ -37,7 +40,7 @@ ODDS = {
 }
 FAULTS = ("random", "targets", "winners")
 AUDITED_SHARE = 12 / 60  # of the searches of a game that its audit costs
-POLL_S, PROCESS_START_S, EVIDENCE_START_S = 5.0, 6.0, 20.0
+POLL_S, READING_S, EVIDENCE_START_S = 5.0, 1.0, 20.0
 BATCH_GAMES = 32  # after which an auditor may stop
 
 
@@ -122,15 +125,17 @@ class Verification:
         sim, request = self._sim, audit.request
         if not (auditor.reachable and guest.reachable):
             return AuditResult(error="no response"), request.time_limit_s
-        shards = guest.list_shards(request.after)
+        # One record stands for the shards of several intervals, so the latest one is always among the new ones.
+        shards = guest.list_shards(request.after) or guest.list_shards(sim.now() - PACK_S * sim.plan.coarseness)
         wanted = min(request.games_max, ceil(request.share * sum(shard.games for shard in shards)))
         if not request.is_confirmation:
             self._rng.shuffle(shards)
-        counts, rows, took_s = np.zeros((3, 3), int), 0, PROCESS_START_S
+        counts, rows, took_s = np.zeros((3, 3), int), 0, READING_S
         for shard in shards:
             if wanted <= 0:
                 break
-            guest.link.send(auditor.link, sim.t, shard.size_bytes / shard.files, "audits")
+            file_bytes = shard.size_bytes / max(shard.files, shard.played_s / GPU_PACK_S)
+            guest.link.send(auditor.link, sim.t, SCREENED_SHARDS_MIN * file_bytes, "audits")
             if shard.fault == "winners":
                 return AuditResult(invalid="it does not replay"), took_s
             sim.nets.fetch(auditor, shard.game, shard.net)
@@ -144,17 +149,11 @@ class Verification:
         return AuditResult(compared=_compare(counts, rows)), took_s
 
     def _search(self, auditor: "FakeNode", shard: Shard, games: int) -> float:
-        """Search some games again; on a GPU the audit gets as much of it as one selfplay process."""
-        sim = self._sim
-        if not auditor.gpus:
-            cpu_s = games * self._cpu_s_per_game(shard.game, shard.net, shard.sims)
-            sim.load.modelled_s["auditing"] += cpu_s if auditor is sim.owner else 0.0
-            return cpu_s
-        machines = auditor.machines
-        work = Workload(shard.game, sim.world.net_size(shard.net))
-        core_s = games * AUDITED_SHARE / machines.games_per_s(shard.sims, work)
-        auditor.owed_s += core_s
-        return core_s * auditor.gpus / auditor.cores / machines.match_share(work)
+        """Search some games again on a core, and return the time that it takes."""
+        cpu_s = games * self._cpu_s_per_game(shard.game, shard.net, shard.sims)
+        if auditor is self._sim.owner:
+            self._sim.load.modelled_s["auditing"] += cpu_s
+        return cpu_s
 
 
 def _compare(counts: np.ndarray, rows: int) -> AuditCounts:
