@@ -11,6 +11,7 @@ from managers.report.summary.inputs import SummaryInputs
 from managers.report.summary.records import GameSummary, LearningTrend, NextResult, ProgressSummary
 from managers.report.text_format import count_with_noun, format_ago, join_names
 from managers.runtime.condition import ConditionType
+from managers.state.records.game_spans import PeriodGames, count_games_since
 from managers.state.records.jobs import JobStatus
 
 STEP_TEXTS = {"gauntlet": "testing", "rating": "rating", "training": "training", "selfplay": "selfplay"}  # by job kind
@@ -30,26 +31,41 @@ def describe_step(inputs: SummaryInputs, game: str, *, has_untested_net: bool) -
 
 
 def summarize_progress(inputs: SummaryInputs, games: Sequence[GameSummary], since: float) -> ProgressSummary:
-    """Give the work of a period. The state does not say when each game was played, so games get only a total."""
+    """Give the work of a period. If there was any before it, the details begin with the work of all time."""
     progress = _summarize_all_work(inputs, games)
+    if not _has_work_before(inputs, since):
+        return progress
+
     learners = [inputs.state.learner(game.game) for game in games]
     nets = sum(net.job is not None and net.at > since for learner in learners for net in learner.nets.values())
-    latest_game_at = max((count.newest_at for learner in learners for count in learner.data.values()), default=since)
-    is_playing = any(game.unsaved_games for game in inputs.status.games)
-    if latest_game_at < since and not is_playing and not nets:
+    played = _count_period_games(inputs, since)
+    text = f"{count_with_noun(nets, 'net')} trained in this period."
+    if played is not None and not played.games and not nets:
         text = "No games were played and no nets were trained in this period."
-    elif _has_work_before(inputs, since):
-        text = f"{count_with_noun(nets, 'net')} trained in this period."
-    else:
-        return progress
+    elif played is not None:
+        text = f"{'' if played.is_exact else 'About '}{count_with_noun(played.games, 'game')} played, {text}"
     return progress.model_copy(update={"text": text, "detail": f"All time: {progress.text} {progress.detail}".rstrip()})
+
+
+def _count_period_games(inputs: SummaryInputs, since: float) -> PeriodGames | None:
+    """Add up the games of all configurations, with those that are not saved yet. Return None if they are unknown."""
+    games = 0
+    is_exact = True
+    for game in inputs.status.games:
+        counted = count_games_since(inputs.state.learner(game.game).game_spans, since)
+        if counted is None:
+            return None
+        games += min(counted.games, game.games) + game.unsaved_games  # `game.games` leaves out withdrawn guests
+        is_exact &= counted.is_exact
+    return PeriodGames(games, is_exact)
 
 
 def _has_work_before(inputs: SummaryInputs, since: float) -> bool:
     state = inputs.state
+    has_games = any(span.first_at < since for learner in state.learners.values() for span in learner.game_spans)
     has_runs = any(learner.history and learner.history[0].ended_at < since for learner in state.learners.values())
     jobs = (*state.jobs.active.values(), *state.jobs.finished.values())
-    return has_runs or any(job.queued_at < since for job in jobs)
+    return has_games or has_runs or any(job.queued_at < since for job in jobs)
 
 
 def _summarize_all_work(inputs: SummaryInputs, games: Sequence[GameSummary]) -> ProgressSummary:

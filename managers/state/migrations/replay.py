@@ -82,6 +82,8 @@ def _reduce(change: WorkingState, payload: commands.CommandPayload | ConfirmRent
         jobs = change.state.jobs
         job = jobs.active[payload.job].model_copy(update={"journal_node": None})
         change.update(jobs=jobs.model_copy(update={"active": {**jobs.active, job.id: job}}))
+    if isinstance(payload, commands.ReportSelfplayCount):
+        change.set_learner(change.state.learner(payload.game).model_copy(update={"game_spans": ()}))
     if isinstance(payload, commands.Complete):
         _correct_completion(change, payload, before)
 

@@ -7,6 +7,7 @@ from managers.state.migrations.schema1 import conversion as schema1
 from managers.state.migrations.schema1.guests import demote_unlisted_rentals
 from managers.state.migrations.schema1.traversal import map_jobs, map_learners
 from managers.state.records import jobs
+from managers.state.records.game_spans import UNKNOWN_START, GameSpan
 from managers.state.records.learners import Learner
 from managers.state.records.tasks import TrialDesign
 from ringrift_core.players.names import EXPERT, EXPERT_V2
@@ -23,6 +24,7 @@ def migrate_state(state: ClusterState) -> ClusterState:
     state = _cancel_rival_jobs(state)
     state = _cancel_selfplay_teams(state)
     state = _add_run_histories(state)
+    state = map_learners(state, _add_game_span)
     state = _pin_experts(state)
     state = _drop_retired_settings(state)
     state = demote_unlisted_rentals(state, ())  # their machines cannot join this release
@@ -56,6 +58,13 @@ def _add_run_histories(state: ClusterState) -> ClusterState:
         return learner.model_copy(update={"history": history})
 
     return map_learners(state, add_history)
+
+
+def _add_game_span(learner: Learner) -> Learner:
+    """Up to schema 4, the state has only the time of the newest game."""
+    total = learner.total_data
+    span = GameSpan(first_at=UNKNOWN_START, last_at=total.newest_at, games=total.games)
+    return learner.model_copy(update={"game_spans": (span,)}) if total.games else learner
 
 
 def _pin_experts(state: ClusterState) -> ClusterState:

@@ -28,6 +28,7 @@ from managers.state.records.base import (
     append_bounded,
     optional_field,
 )
+from managers.state.records.game_spans import GameSpan
 from managers.state.records.jobs import Job, JobEndCause, JobStatus
 from managers.state.records.ladder_ratings import LadderRating, RatingOutcome
 from managers.state.records.run_history import RunHistory
@@ -184,6 +185,7 @@ class Learner(StateRecord):
     judged: Count = 0  # candidates whose gauntlet was queued in this reign
     blocked: dict[str, str] = Field(default_factory=dict)  # nets that the gate may not promote, with the reason
     data: dict[str, SelfplayCount] = Field(default_factory=dict)  # by node
+    game_spans: tuple[GameSpan, ...] = optional_field(())  # when the games of `data` were counted
     trained_rows: Count = 0  # samples that existed when the latest completed training was queued
     trained_games: Count = 0
     trained_at: Time | None = None

@@ -24,6 +24,7 @@ from managers.state.records import learners, members, tasks
 from managers.state.records.adopted_nets import adopt_champion
 from managers.state.records.base import append_bounded
 from managers.state.records.experiments import require_unfinished_trial
+from managers.state.records.game_spans import add_games
 from managers.state.records.jobs import Job, JobEndCause, JobStatus, find_orphaned_child_jobs, require_parent_run
 from managers.state.records.ladder_ratings import RatingOutcome, RatingTask
 from managers.state.records.learners import Learner
@@ -322,7 +323,10 @@ def _add_job_transition(change: WorkingState, what: TransitionKind, name: str, n
 
 def _update_selfplay_count(change: WorkingState, payload: commands.ReportSelfplayCount) -> None:
     members.require_member(change.state.members, payload.node)
-    change.set_learner(learners.update_data_count(change.state.learner(payload.game), payload.node, payload.count))
+    before = change.state.learner(payload.game)
+    learner = learners.update_data_count(before, payload.node, payload.count)
+    spans = add_games(learner.game_spans, learner.total_data.games - before.total_data.games, change.now)
+    change.set_learner(learner.model_copy(update={"game_spans": spans}))
     change.add_transition(TransitionKind.DATA_COUNTED, game=payload.game, node=payload.node)
 
 

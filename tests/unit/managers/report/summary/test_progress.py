@@ -147,7 +147,18 @@ def test_a_period_counts_only_its_own_work():
     assert progress.text == "No games were played and no nets were trained in this period."
     assert progress.detail.startswith("All time: 1,000 games played, 0 nets trained.")
     cluster.train_net(A)
-    assert summarize(cluster, period="1h").progress.text == "1 net trained in this period."
+    assert summarize(cluster, period="1h").progress.text == "0 games played, 1 net trained in this period."
+    cluster.count_games(1234)
+    assert summarize(cluster, period="1h").progress.text == "234 games played, 1 net trained in this period."
+
+
+def test_a_period_that_begins_amid_counted_games_has_an_estimate():
+    cluster = improving()
+    play(cluster, 100, games=1000, samples=50_000)
+    cluster.advance(40)
+    cluster.count_games(2000)
+    cluster.advance(3590)  # the hour has the last quarter of the time in which they were counted
+    assert summarize(cluster, period="1h").progress.text == "About 500 games played, 0 nets trained in this period."
 
 
 @pytest.mark.parametrize(("period", "text"), [("1.5h", "90 minutes"), ("12H", "12 hours"), ("24h", "24 hours")])
