@@ -164,8 +164,8 @@ class MemberAdmin:
         if len(others) == len(self._local.state.acting_voters):
             return
 
-        silent = self._local.silent_nodes
-        online = [voter for voter in others if voter not in silent]
+        down = self._local.down_nodes
+        online = [voter for voter in others if voter not in down]
         if not others:
             raise RequestError(
                 f"{node} is the last voter, and the cluster's state would be lost without it; start more nodes "
@@ -174,7 +174,7 @@ class MemberAdmin:
                 code="last_voter",
             )
         if 2 * len(online) <= len(others) and not self._replacement_voters(self._local.state):
-            missing = ", ".join(voter for voter in others if voter in silent)
+            missing = ", ".join(voter for voter in others if voter in down)
             raise RequestError(
                 f"removing {node} would leave the cluster without a majority, because {missing} is not "
                 "responding: restart or remove the unresponsive node first",
@@ -187,10 +187,10 @@ class MemberAdmin:
 
     def _replacement_voters(self, state: ClusterState) -> list[str]:
         """Return the responsive non-voters that VoterPolicy can make voters."""
-        silent = self._local.silent_nodes
+        down = self._local.down_nodes
         return [
             member.node for member in state.members.values()
-            if is_eligible_voter(member) and member.node not in state.voters and member.node not in silent
+            if is_eligible_voter(member) and member.node not in state.voters and member.node not in down
         ]  # fmt: skip
 
     def _describe_pending_jobs(self, node: str) -> list[str]:
@@ -211,8 +211,8 @@ class MemberAdmin:
     def _describe_must_stay_online(self, node: str) -> str:
         """Return a clause that names the voters that must stay online while `node` is off, if there are any."""
         voters = self._local.state.voters
-        silent = self._local.silent_nodes
-        online = [voter for voter in self._other_voters(node) if voter not in silent]
+        down = self._local.down_nodes
+        online = [voter for voter in self._other_voters(node) if voter not in down]
         is_needed = node in voters and len(online) == len(voters) // 2 + 1
         return f"; it keeps its vote, so {' and '.join(online)} must stay online in the meantime" if is_needed else ""
 

@@ -34,12 +34,17 @@ class Leader:
             self.cluster.do(SetVoters(voters=tuple(voters)))
         self.current_voters = set(voters)
         self.silent_nodes: dict[str, str] = {}
+        self.outages: dict[str, str] = {}  # nodes that are down, but whose leases have not expired
         self.files: dict[str, tuple[FileRef, ...] | None] = {}
         self.told: list[tuple[str, object]] = []
         self.withdrawn: list[str] = []
         self.refusal = ""  # code with which nodes refuse calls
         self.unproven_calls = 0  # how many calls fail before the node has proven its address
         self.orders = MemberAdmin(self, self, SimpleNamespace(handover=self, withdrawn=self), self)
+
+    @property
+    def down_nodes(self) -> dict[str, str]:
+        return self.outages | self.silent_nodes
 
     async def withdraw(self, node: str, _reason: str) -> None:
         self.withdrawn.append(node)
@@ -163,7 +168,7 @@ def test_what_would_end_the_cluster_is_refused(
     order: str, nodes: str, voters: str, silent: str, node: str, code: str, words: str
 ):
     leader = Leader(nodes, voters)
-    leader.silent_nodes = dict.fromkeys(silent, "silent for 40 s")
+    leader.outages = dict.fromkeys(silent, "not responding")
     before = leader.cluster.state
     with pytest.raises(RequestError, match=words) as refused:
         do(getattr(leader.orders, order)(node))
