@@ -8,13 +8,13 @@ configurations:
     num_players: [2]
 
 training:
-  # trigger_threshold_games: 300  # the plan chooses it, unless it is set
+  trigger_threshold_games: auto
   min_interval_seconds: 0
   batch_size: auto
   ema_decay: 0.999
 
 evaluation:
-  # shadow_interval_seconds: 300  # longer where canaries are slow, unless it is set
+  shadow_interval_seconds: auto
   shadow_games_per_config: 15
 
 promotion:

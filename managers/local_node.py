@@ -31,7 +31,7 @@ from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.clock import SteadyClock
 from managers.runtime.condition import Condition, ConditionRegistry, ConditionType
 from managers.runtime.duties import DutyRegistry
-from managers.runtime.live_settings import LiveSettings, list_cluster_games
+from managers.runtime.live_settings import LiveSettings
 from managers.runtime.service import Service, ServiceStatus
 from managers.runtime.supervisor import Supervisor
 from managers.state.cluster_state import ClusterState, CommandResult
@@ -127,7 +127,7 @@ class LocalNode:
     @property
     def games(self) -> tuple[str, ...]:
         """The games of the cluster, as far as this node knows."""
-        return list_cluster_games(self.state, self.settings)
+        return self.settings.games
 
     # ---- the replicated state ----
 

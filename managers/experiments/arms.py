@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from managers.deciders.learning.game_samples import BUNDLED_SIZE
-from managers.deciders.learning.recipe import BATCH_MIN
+from managers.deciders.learning.recipe import BATCH_MIN, FIRST_STEPS
 from managers.deciders.scheduling.training_coordinator import StepsAndBatch, TrainingCoordinator
 from managers.experiments.schemas import ExperimentRequest
 from managers.promotion.net_resolver import (
@@ -27,7 +27,6 @@ from ringrift_core.config.settings_catalog import format_yaml_value
 from ringrift_core.config.settings_patch import (
     Values,
     cluster_values,
-    explicitly_set_values,
     parse_patch,
     validate_patch,
 )
@@ -173,11 +172,9 @@ def format_values(values: Values) -> str:
 
 
 def _parse_variant(typed: Values, settings: Settings) -> Values:
-    current = explicitly_set_values(settings)
+    current = cluster_values(settings)
     # A bare name such as `steps` means `training.steps`.
-    qualified = {
-        key if "." in key or key in cluster_values(settings) else f"training.{key}": typed[key] for key in typed
-    }
+    qualified = {key if "." in key or key in current else f"training.{key}": typed[key] for key in typed}
     patch = parse_patch(current, qualified, ())
     if untestable := [key for key in patch.values if key not in TESTABLE]:
         choices = ", ".join(TESTABLE)
@@ -196,7 +193,8 @@ def _base_run_size(
 ) -> StepsAndBatch:
     """Take the base's steps and batch from the request, else from the settings, else from the loop's latest run."""
     training = settings.training
-    latest_run = StepsAndBatch(settings.training.bootstrap_steps or USUAL_STEPS, BATCH_MIN)
+    first_steps = FIRST_STEPS if training.bootstrap_steps == "auto" else training.bootstrap_steps
+    latest_run = StepsAndBatch(first_steps or USUAL_STEPS, BATCH_MIN)
     for job in reversed(state.jobs.finished.values()) if parent else ():
         if job.task.kind == "training" and job.game == game and job.status is JobStatus.SUCCEEDED:
             latest_run = StepsAndBatch(job.task.steps, job.task.batch)
@@ -210,7 +208,9 @@ def _build_variant_training(
     values: Values, settings: Settings, learner: Learner, parent: NetRecord | None, base: StepsAndBatch
 ) -> TrainingTask:
     """The run that the loop would queue with a variant's values."""
-    variant_settings = validate_cluster_values({**explicitly_set_values(settings), **values, **UNLIMITED})
+    if "training.learning_rate" in values:  # it is tested from random weights too
+        values = {**values, "training.bootstrap_learning_rate": "auto"}
+    variant_settings = validate_cluster_values({**cluster_values(settings), **values, **UNLIMITED})
     training = variant_settings.training
     batch = base.batch if training.batch_size == "auto" else training.batch_size
     if training.steps == "auto":  # the loop then keeps the number of samples fixed, so a larger batch means fewer steps

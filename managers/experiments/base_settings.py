@@ -1,7 +1,4 @@
-"""The settings of a training experiment's base, and those that the cluster has changed since.
-
-They are derived from the base's run, so experiments of every release have them.
-"""
+"""The settings of a training experiment's base, and those that the cluster has changed since."""
 
 from managers.deciders.learning.experiment_verdicts import read_base_value
 from managers.experiments.arms import TESTABLE
@@ -12,7 +9,7 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.config.settings_patch import cluster_values
 
 # The loop may choose these settings, and a run does not show whether it did.
-TUNED = frozenset({"training.steps", "training.batch_size", "training.size"})
+TUNED = frozenset({"training.steps", "training.batch_size", "training.size", "training.learning_rate"})
 
 
 def read_base_values(state: ClusterState, experiment: Experiment) -> dict[str, SettingValue]:

@@ -17,7 +17,6 @@ from managers.jobs.outcome_parser import parse_outcome
 from managers.machine.local_machine import LocalMachine
 from managers.runtime.cancellation import run_shielded
 from managers.runtime.every import every
-from managers.runtime.live_settings import list_cluster_games
 from managers.runtime.service import Beat, Service
 from managers.state.exclusive_role import ExclusiveRole
 from managers.state.ports import ExitCause, JobInputs, JobMessage, JobProcess, StateSource
@@ -133,7 +132,7 @@ class DistillationService:
 
     async def train_due_nets(self, beat: Beat) -> None:
         """Train the small nets that are due, one after the other, if this node may."""
-        for game in list_cluster_games(self._source.state, self._settings.current):
+        for game in self._settings.current.games:
             if not self._training.is_allowed:
                 continue
             job = await asyncio.to_thread(self._build_job_if_due, game)

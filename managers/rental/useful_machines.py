@@ -114,7 +114,7 @@ def _efficiency_limits(
         affected = efficiency.share + efficiency.wasted.get(efficiency.bottleneck, 0.0)
         machines = max(PROBES, ceil(len(rented) * efficiency.share / (affected or 1.0)))
         is_training_slow = efficiency.bottleneck in {WasteCause.TRAINING_BEHIND, WasteCause.TRAINING_STALLED}
-        if is_training_slow and settings.training.concurrency_limit is None:
+        if is_training_slow and settings.training.max_concurrent_jobs == "auto":
             # While games take turns at training, more machines also add runs: one trains and one plays each game.
             machines = max(machines, 2 * len(settings.active_games))
         yield UsefulMachineLimit(machines, reason)

@@ -11,11 +11,8 @@ from typing import cast
 from managers.runtime.condition import Condition, ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.ports import StateSource
-from managers.state.records.members import LEADER
 from ringrift_core.config import setting_scopes
 from ringrift_core.config.schema import Settings
-
-PLAYED_RECENTLY_S = 3600.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,22 +88,6 @@ class LiveSettings:
 def resolve_settings(local: Settings, state: ClusterState, *, prefer_local: bool = False) -> Settings:
     """Return the effective settings for a state that was read from a stopped node's folder."""
     return _merge_settings(local, _get_cluster_values(state), prefer_local=prefer_local).current
-
-
-def list_cluster_games(state: ClusterState, settings: Settings) -> tuple[str, ...]:
-    """List the games of the cluster, including paused ones. There is always at least one.
-
-    While the state has no settings, only the leader knows them. Other nodes go by what the cluster is playing.
-    """
-    leader = state.roles.get(LEADER)
-    if state.settings is not None or leader is None or leader.node == settings.node.node_id:
-        return settings.games
-
-    configured = [game for game in settings.games if "games" in settings.model_fields_set or game in state.learners]
-    played_at = {game: learner.total_data.newest_at for game, learner in state.learners.items()}
-    since = max(played_at.values(), default=0.0) - PLAYED_RECENTLY_S
-    playing = {game for game, at in played_at.items() if at >= since} | {job.game for job in state.jobs.active.values()}
-    return tuple(dict.fromkeys((*configured, *sorted(playing)))) or settings.games
 
 
 def _get_cluster_values(state: ClusterState) -> Mapping[str, object] | None:

@@ -17,15 +17,7 @@ class Hyperparameters(BaseModel):
 
     model_config = ConfigDict(frozen=True, extra="forbid")
 
-    learning_rate: float = Field(
-        default=2e-3,
-        gt=0,
-        le=1,
-        description=(
-            "peak learning rate of the first training run; later runs use half of it if it is set, and otherwise "
-            "the plan chooses theirs"
-        ),
-    )
+    learning_rate: float = Field(default=2e-3, gt=0, le=1, description="peak learning rate")
     weight_decay: float = Field(default=1e-4, ge=0, le=1, description="weight decay")
     root_share: float = Field(
         default=0.05,

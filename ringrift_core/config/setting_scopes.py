@@ -36,7 +36,7 @@ KEYS_BY_SCOPE: Mapping[SettingScope, Mapping[str, str]] = {
         "training": "learning_rate weight_decay root_share ownership_weight score_weight passes max_age_hours "
         "trigger_threshold_games min_interval_seconds max_concurrent_jobs machines size distilled_size "
         "bootstrap_steps steps batch_size ema_decay save_every precision threads trusted_network diloco "
-        "trigger_threshold_samples",
+        "trigger_threshold_samples bootstrap_learning_rate",
         "evaluation": "games games_max anchors_max shadow_interval_seconds shadow_games_per_config time_share "
         "split_max proving_games rating_games",
         "promotion": "auto_promote skip_gauntlet random_win_rate heuristic_win_rate vs_previous_win_rate "

@@ -2,8 +2,8 @@
 
 A name ends in its unit; a plain count is named after what it counts, a share lies between 0 and 1. A setting that is
 also in a job spec or a policy has the same name, range and default there, unless the documentation uses another name
-(`batch_size`, `ema_decay`). The description says what null (None) means. The sections `node` and `rental` have their
-own files.
+(`batch_size`, `ema_decay`) or the cluster chooses the value: such a setting has the default `auto`. The description
+says what null (None) means. The sections `node` and `rental` have their own files.
 """
 
 import re
@@ -23,6 +23,7 @@ TrustLevelName = Literal["own", "rented", "invited"]  # each level includes the 
 SyncStrategyName = Literal["hybrid", "broadcast", "ephemeral", "auto"]
 Sims = Annotated[int, Field(ge=0, le=100_000)]
 Steps = Annotated[int, Field(ge=0, le=10_000_000)]
+LearningRate = Annotated[float, Field(gt=0, le=1)]
 BatchSize = Annotated[int, Field(ge=2, le=1 << 16)]
 Network = Annotated[str, Field(json_schema_extra={"allowed": "a private network in CIDR notation"})]
 SlurmOption = Annotated[str, Field(pattern=r"^-[A-Za-z-][^\s]*$", max_length=1000)]
@@ -69,11 +70,8 @@ class SelfplaySettings(SettingsSection):
         le=100_000,
         description="decisions per game that are sampled from the search result; after those, the best move is played",
     )
-    search_version: int = Field(
-        default=1,
-        ge=1,
-        le=2,
-        description="version of the search with which nets play; the plan chooses it unless it is set",
+    search_version: Annotated[int, Field(ge=1, le=2)] | Literal["auto"] = Field(
+        default="auto", description="version of the search with which nets play; auto: the plan chooses it"
     )
     target_weight: float | None = Field(
         default=None,
@@ -98,32 +96,24 @@ class SelfplaySettings(SettingsSection):
 class TrainingSettings(Hyperparameters, SettingsSection):
     """When a candidate is trained, and how."""
 
-    trigger_threshold_games: int = Field(
-        default=300,
-        ge=1,
-        le=100_000_000,
-        description="new games needed before the next training run; the plan chooses it unless it is set",
+    learning_rate: LearningRate | Literal["auto"] = Field(  # type: ignore[assignment]  # a run gets the plan's number
+        default="auto", description="peak learning rate of a training run; auto: the plan chooses it"
+    )
+    trigger_threshold_games: Annotated[int, Field(ge=1, le=100_000_000)] | Literal["auto"] = Field(
+        default="auto", description="new games needed before the next training run; auto: the plan chooses it"
     )
     trigger_threshold_samples: int | None = Field(
         default=None,
         ge=1,
         le=10_000_000_000,
-        description=(
-            "new samples needed before the next training run, unless trigger_threshold_games is set; "
-            "null: the plan chooses it"
-        ),
+        description="new samples needed before the next training run, if trigger_threshold_games is auto; null: none",
     )
     min_interval_seconds: float = Field(
         default=0, ge=0, le=30 * DAY_S, description="minimum time between the starts of two training runs"
     )
-    max_concurrent_jobs: int = Field(
-        default=1,
-        ge=1,
-        le=1024,
-        description=(
-            "maximum number of concurrent training runs; unless it is set, it rises to one for each GPU, or "
-            "without GPUs for every four cores"
-        ),
+    max_concurrent_jobs: Annotated[int, Field(ge=1, le=1024)] | Literal["auto"] = Field(
+        default="auto",
+        description="maximum number of concurrent training runs; auto: one per GPU, or without GPUs per four cores",
     )
     machines: Annotated[int, Field(ge=1, le=MACHINES_MAX)] | Literal["auto"] = Field(
         default="auto",
@@ -154,8 +144,15 @@ class TrainingSettings(Hyperparameters, SettingsSection):
             "games; null: none"
         ),
     )
-    bootstrap_steps: int = Field(
-        default=300, ge=0, le=10_000_000, description="steps in the first training run; 0: as many as the data allows"
+    bootstrap_steps: Steps | Literal["auto"] = Field(
+        default="auto",
+        description=(
+            "steps in the first training run, whose net may then be tested at once; auto: the plan chooses both; 0: as "
+            "many as the data allows"
+        ),
+    )
+    bootstrap_learning_rate: LearningRate | Literal["auto"] = Field(
+        default="auto", description="peak learning rate of a run from random weights; auto: as learning_rate"
     )
     steps: Steps | Literal["auto"] = Field(
         default="auto",
@@ -192,16 +189,6 @@ class TrainingSettings(Hyperparameters, SettingsSection):
         """Whether DiLoCo may be used: `diloco` is set, or `machines` is a number and there is no trusted network."""
         return self.diloco or (self.machines != "auto" and self.trusted_network is None)
 
-    @property
-    def sample_threshold(self) -> int | None:
-        """The new samples that a run needs, or None if runs wait for a number of games instead."""
-        return None if "trigger_threshold_games" in self.model_fields_set else self.trigger_threshold_samples
-
-    @property
-    def concurrency_limit(self) -> int | None:
-        """`max_concurrent_jobs` if it was set; None leaves the number of concurrent runs to the cluster."""
-        return self.max_concurrent_jobs if "max_concurrent_jobs" in self.model_fields_set else None
-
 
 class EvaluationSettings(SettingsSection):
     """Gauntlets, canaries and ratings."""
@@ -213,13 +200,11 @@ class EvaluationSettings(SettingsSection):
     anchors_max: int = Field(
         default=2, ge=0, le=16, description="former champions that a candidate must play besides the latest one"
     )
-    shadow_interval_seconds: float = Field(
-        default=300,
-        ge=1,
-        le=30 * DAY_S,
+    shadow_interval_seconds: Annotated[float, Field(ge=1, le=30 * DAY_S)] | Literal["auto"] = Field(
+        default="auto",
         description=(
-            "interval between canaries, the games that check the champion for a regression; unless it is set, it is "
-            "extended so that they take at most 5 % of the cores"
+            "interval between canaries, the games that check the champion for a regression; auto: 300, or longer so "
+            "that they take at most 5 % of the cores"
         ),
     )
     shadow_games_per_config: int = Field(default=15, ge=1, le=100_000, description="games per player in a canary")

@@ -24,6 +24,7 @@ LEARNING_KINDS = ("selfplay", "training")
 MATCH_S_MAX = 3600.0  # a longer job counts as this long, because its machine may have slept
 RECENT_JOBS = 200  # finished jobs of each kind that are counted
 CANARY_SHARE = 0.05  # of a game's cores
+CANARY_INTERVAL_S = 300.0
 CANARY_INTERVAL_S_MAX = 86_400.0
 
 
@@ -77,15 +78,15 @@ def learning_owed_s(state: ClusterState, settings: Settings, game: str, now: flo
 
 
 def canary_interval_s(state: ClusterState, settings: Settings, game: str) -> float:
-    """Return the time from queueing one canary to the next. The default is extended where canaries are slow."""
-    interval_s = settings.evaluation.shadow_interval_seconds
-    is_set_by_user = "shadow_interval_seconds" in settings.evaluation.model_fields_set
+    """Return the time from queueing one canary to the next. `auto` extends it where canaries are slow."""
+    if settings.evaluation.shadow_interval_seconds != "auto":
+        return settings.evaluation.shadow_interval_seconds
     canary_cores = CANARY_SHARE * state.working_cores / max(1, len(settings.active_games))
     job = next(state.jobs.finished_for_game(game, "canary"), None)
-    if is_set_by_user or not canary_cores or job is None or job.started_at is None or job.ended_at is None:
-        return interval_s
+    if not canary_cores or job is None or job.started_at is None or job.ended_at is None:
+        return CANARY_INTERVAL_S
     took_s = job.ended_at - job.started_at
-    return max(interval_s, min(CANARY_INTERVAL_S_MAX, took_s / canary_cores))
+    return max(CANARY_INTERVAL_S, min(CANARY_INTERVAL_S_MAX, took_s / canary_cores))
 
 
 def _recent_jobs(state: ClusterState, game: str, now: float) -> list[Job]:

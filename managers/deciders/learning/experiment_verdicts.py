@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from managers.deciders.learning.recipe import LATER_RATE
 from managers.state.cluster_state import ClusterState
 from managers.state.records.experiments import Experiment, ExperimentStatus
 from managers.state.records.settings import SettingValue
@@ -69,9 +68,6 @@ def read_base_value(state: ClusterState, experiment: Experiment, key: str) -> Se
     if run.parent is not None and key == "training.size":
         parent = state.learner(run.game).nets.get(run.parent)
         return None if parent is None else parent.arch
-    if run.parent is not None and key == "training.learning_rate":
-        # A run with a parent uses the configured learning rate times LATER_RATE.
-        return run.learning_rate / LATER_RATE
     name = key.removeprefix("training.")
     return getattr(run, RUN_FIELDS.get(name, name), None)
 

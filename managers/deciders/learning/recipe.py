@@ -1,7 +1,7 @@
 """The learning recipe: `plan_game` returns how a game is played, trained and tested next; pure.
 
-The plan depends on the game, its samples so far and the written settings, and never on the machines. A value that a
-user has written replaces the plan's. docs/design/training.md has the recipe as a table, and the evidence for it.
+The plan depends on the game, its samples so far and the settings, and never on the machines. It chooses the settings
+that are on `auto`. docs/design/training.md has the recipe as a table, and the evidence for it.
 """
 
 from dataclasses import dataclass, replace
@@ -34,7 +34,10 @@ DRAW_OVERHEAD = 7e7  # loading a sample, in the same unit
 BATCH_MIN = 256
 BATCH_MAX = 1 << 16  # the most that a training task accepts
 STEPS_MAX = 4000  # a run that would need more steps doubles its batch
-LATER_RATE = 0.5  # factor on the learning rate of all runs but the first
+FIRST_STEPS = 300
+FIXED_RUN_GAMES = 300  # new games for each run, if `training.steps` fixes its length
+FIRST_RATE = 2e-3  # the learning rate of a run from random weights
+LATER_RATE = 1e-3  # the learning rate of a trained net at BATCH_MIN
 RATE_BOOST_MAX = 5.0
 RATE_BOOST_DRAWS = 3_000_000  # the boost of a young net has fallen to 1 here
 
@@ -120,6 +123,15 @@ def plan_due_run(samples: GameSamples, settings: Settings) -> Plan:
     return plan_game(replace(samples, new=samples.new + missing, played=samples.played + missing), settings)
 
 
+def choose_base_rate(training: TrainingSettings, *, is_first_run: bool) -> Choice[float]:
+    """Return the learning rate of a run, before the plan adapts it to the net's age and the batch."""
+    if is_first_run and training.bootstrap_learning_rate != "auto":
+        return _written(training.bootstrap_learning_rate, "training.bootstrap_learning_rate")
+    if training.learning_rate != "auto":
+        return _written(training.learning_rate, "training.learning_rate")
+    return Choice(FIRST_RATE, "the default for the first run") if is_first_run else Choice(LATER_RATE, "the default")
+
+
 def _written[ValueT](value: ValueT, key: str) -> Choice[ValueT]:
     return Choice(value, f"set in {key}")
 
@@ -143,7 +155,7 @@ def _choose_size(samples: GameSamples, training: TrainingSettings) -> Choice[str
 
 
 def _choose_search_version(settings: Settings, stage: Stage) -> Choice[int]:
-    if "search_version" in settings.selfplay.model_fields_set:
+    if settings.selfplay.search_version != "auto":
         return _written(settings.selfplay.search_version, "selfplay.search_version")
     return Choice(stage.search_version, stage.reason)
 
@@ -162,12 +174,12 @@ def _choose_run_games(samples: GameSamples, settings: Settings, planned_samples:
     training = settings.training
     if samples.size is None and settings.selfplay.bootstrap == "heuristic":
         return Choice(max(1, settings.selfplay.bootstrap_games), "the first net imitates these games of the heuristic")
-    if (threshold := training.sample_threshold) is not None:
-        return _written(ceil(threshold / samples.samples_per_game), "training.trigger_threshold_samples")
-    if "trigger_threshold_games" in training.model_fields_set:
+    if training.trigger_threshold_games != "auto":
         return _written(training.trigger_threshold_games, "training.trigger_threshold_games")
+    if (threshold := training.trigger_threshold_samples) is not None:
+        return _written(ceil(threshold / samples.samples_per_game), "training.trigger_threshold_samples")
     if training.steps != "auto":
-        return Choice(training.trigger_threshold_games, "the default for runs of a fixed length")
+        return Choice(FIXED_RUN_GAMES, "the default for runs of a fixed length")
     return Choice(ceil(planned_samples / samples.samples_per_game), "the more a net has learned, the more it needs")
 
 
@@ -176,7 +188,9 @@ def _choose_batch_and_steps(
 ) -> tuple[Choice[int], Choice[int]]:
     steps = None
     if samples.size is None:
-        steps = Choice(training.bootstrap_steps, "the first run has training.bootstrap_steps")
+        steps = Choice(FIRST_STEPS, "the default for the first run")
+        if training.bootstrap_steps != "auto":
+            steps = _written(training.bootstrap_steps, "training.bootstrap_steps")
     elif training.steps != "auto":
         steps = _written(training.steps, "training.steps")
 
@@ -202,24 +216,24 @@ def _choose_window(samples: GameSamples, training: TrainingSettings, new_samples
 
 
 def _choose_learning_rate(samples: GameSamples, training: TrainingSettings, batch: int) -> Choice[float]:
+    base = choose_base_rate(training, is_first_run=samples.size is None)
     if samples.size is None:  # from random weights, a higher rate would switch off most hidden channels for good
-        return Choice(training.learning_rate, "the first run has training.learning_rate")
-    rate = LATER_RATE * training.learning_rate
+        return base
 
     # This takes a run that was requested early, or a low written threshold.
     usable_samples = max(1, samples.played - samples.outdated)
     if samples.inherited_draws >= WINDOW_MIN > usable_samples:
-        return Choice(rate * usable_samples / WINDOW_MIN, "a few samples must not undo what many have taught")
-    if "learning_rate" in training.model_fields_set:
-        return Choice(rate, "half of training.learning_rate")
+        return Choice(base.value * usable_samples / WINDOW_MIN, "a few samples must not undo what many have taught")
+    if training.learning_rate != "auto":
+        return base
 
     # The boost is measured with the default sizes and lengths.
     can_boost = samples.draws > 0 and training.steps == training.size == "auto"
     boost = min(RATE_BOOST_MAX, RATE_BOOST_DRAWS / samples.draws) if can_boost else 1.0
     batch_factor = sqrt(max(1.0, batch / BATCH_MIN))
     if boost > batch_factor:
-        return Choice(rate * boost, "a young net has much to unlearn")
-    return Choice(rate * batch_factor, "it follows the square root of the batch")
+        return Choice(base.value * boost, "a young net has much to unlearn")
+    return Choice(base.value * batch_factor, "it follows the square root of the batch")
 
 
 def _choose_next_test(samples: GameSamples, settings: Settings) -> Choice[int]:
@@ -227,7 +241,7 @@ def _choose_next_test(samples: GameSamples, settings: Settings) -> Choice[int]:
         return _written(0, "evaluation.time_share")
     if settings.training.steps != "auto":
         return Choice(0, "training.steps is set, so any net may be tested")
-    if not samples.has_champion and "bootstrap_steps" in settings.training.model_fields_set:
+    if not samples.has_champion and settings.training.bootstrap_steps != "auto":
         return Choice(0, "training.bootstrap_steps is set, so the first net may be tested")
     needed_draws = max(TEST_DRAWS_MIN, round(TEST_SHARE * (samples.draws - samples.untested_draws)))
     return Choice(max(0, needed_draws - samples.untested_draws), "the gate cannot see the gain from fewer")

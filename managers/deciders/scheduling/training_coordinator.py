@@ -13,7 +13,7 @@ from managers.deciders.decision import Decision, backoff_condition, failure_stre
 from managers.deciders.learning import growth
 from managers.deciders.learning.feedback_loop_controller import gauntlet_options
 from managers.deciders.learning.game_samples import count_samples, trace_lineage
-from managers.deciders.learning.recipe import BATCH_MIN, FULL_TIME_SHARE, LATER_RATE, current_plan, plan_game
+from managers.deciders.learning.recipe import BATCH_MIN, FULL_TIME_SHARE, choose_base_rate, current_plan, plan_game
 from managers.deciders.learning.starting_net import bundled_net_wait
 from managers.deciders.learning.traffic_budgets import min_new_net_interval_s
 from managers.deciders.scheduling.cpu_trainers import RUN_CORES_MAX, count_idle_cores, count_training_cores
@@ -177,7 +177,7 @@ class TrainingCoordinator:
             wanted=run.steps,
         )
 
-        learning_rate = training.learning_rate * (1.0 if parent is None else LATER_RATE)
+        learning_rate = choose_base_rate(training, is_first_run=parent is None).value
         # The age of the games is checked before a run is queued. The run must not check it again, because the
         # cluster may have been switched off meanwhile.
         overrides: dict[str, Any] = {"learning_rate": learning_rate, "passes": passes, "max_age_hours": 0.0}

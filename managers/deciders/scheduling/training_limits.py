@@ -46,8 +46,8 @@ def gpu_trainers(state: ClusterState, settings: Settings) -> list[Member]:
 
 def concurrent_runs_max(state: ClusterState, settings: Settings) -> int:
     """How many configurations may train at the same time. Any GPU trains instead of playing when a run is due."""
-    if (limit := settings.training.concurrency_limit) is not None:
-        return limit
+    if settings.training.max_concurrent_jobs != "auto":
+        return settings.training.max_concurrent_jobs
     games = len(settings.active_games)
     if games == 1:
         return 1

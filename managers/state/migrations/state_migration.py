@@ -2,6 +2,7 @@
 
 from managers.state.cluster_state import ClusterState
 from managers.state.migrations.earlier_formats import EarlierState
+from managers.state.migrations.learning_rates import migrate_learning_rates
 from managers.state.migrations.old_ratings import rebuild_history
 from managers.state.migrations.schema1 import conversion as schema1
 from managers.state.migrations.schema1.guests import demote_unlisted_rentals
@@ -27,6 +28,7 @@ def migrate_state(state: ClusterState) -> ClusterState:
     state = map_learners(state, _add_game_span)
     state = _pin_experts(state)
     state = _drop_retired_settings(state)
+    state = migrate_learning_rates(state)
     state = demote_unlisted_rentals(state, ())  # their machines cannot join this release
     fields = {name: getattr(state, name) for name in ClusterState.model_fields if name != "form"}
     return ClusterState(**fields)

@@ -10,7 +10,6 @@ from managers.rental.spending_history import read_spending
 from managers.report.learning.curve_export import encode_csv, encode_tensorboard, tensorboard_filename
 from managers.report.learning.live_curves import build_live_curves
 from managers.report.learning.training_curves import LearningCurves, build_learning_curves
-from managers.runtime.live_settings import list_cluster_games
 from p2p.api.node_facade import NodeFacade
 from p2p.api.query_params import parse_game_param
 from p2p.api.threads import build_response_in_thread
@@ -22,7 +21,7 @@ def curves_handlers(source: NodeFacade) -> Handlers:
     """Return the handlers, by route."""
 
     async def curves(request: web.Request) -> web.Response:
-        game = parse_game_param(request) or list_cluster_games(source.state, source.settings)[0]
+        game = parse_game_param(request) or source.settings.games[0]
         samples = source.board.curve_samples(game)
         gate = gauntlet_options(source.settings)
         return await build_response_in_thread(partial(build_live_curves, source.state, game, samples, gate))

@@ -16,7 +16,6 @@ from managers.report.learning.gate_reports import gate_report_from_file, gate_re
 from managers.report.learning.lineage import trace_lineage
 from managers.report.learning.listings import MODELS_MAX, NetIndex
 from managers.report.learning.records import GateReport, ModelRow, NetAncestor
-from managers.runtime.live_settings import list_cluster_games
 from managers.state.records.learners import NetStatus
 from p2p.api.auth_middleware import SENDER
 from p2p.api.node_facade import NodeFacade
@@ -99,7 +98,7 @@ def _build_index(node: NodeFacade, game: str | None = None) -> NetIndex:
 
 def _list_games(node: NodeFacade) -> tuple[str, ...]:
     state = node.state
-    return tuple(dict.fromkeys((*list_cluster_games(state, node.settings), *state.learners)))
+    return tuple(dict.fromkeys((*node.settings.games, *state.learners)))
 
 
 class NetProvenanceLookup:
@@ -188,7 +187,7 @@ async def find_model(node: NodeFacade, typed: str, game: str | None = None) -> M
     This bypasses the cache of `GET /models`, because names and roles may just have changed.
     """
     index = await run_in_thread(partial(_build_index, node, game))
-    cluster_games = list_cluster_games(node.state, node.settings)
+    cluster_games = node.settings.games
     return await run_in_thread(lambda: index.build_row(resolve_model(index.nets, typed, cluster_games)))
 
 

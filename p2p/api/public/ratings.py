@@ -5,7 +5,6 @@ from collections.abc import Callable
 from aiohttp import web
 
 from managers.report.learning.listings import list_elo_rows
-from managers.runtime.live_settings import list_cluster_games
 from p2p.api.node_facade import NodeFacade
 from p2p.api.query_params import parse_game_param
 from p2p.api.schemas.responses import EloResponse
@@ -20,7 +19,7 @@ def rating_handlers(source: NodeFacade, monotonic: Callable[[], float]) -> Handl
     async def elo(request: web.Request) -> web.Response:
         state = source.state
         requested_game = parse_game_param(request)
-        cluster_games = list_cluster_games(state, source.settings)
+        cluster_games = source.settings.games
         games = (
             (requested_game,) if requested_game is not None else tuple(dict.fromkeys((*cluster_games, *state.learners)))
         )

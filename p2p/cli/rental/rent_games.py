@@ -4,8 +4,9 @@ With --budget, a cluster in which nobody has chosen games or trained a net gets 
 replace no value that somebody has set.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any
 
 from managers.deciders.learning.game_samples import BUNDLED_SIZE, GameSamples, count_bundled_samples, count_samples
@@ -19,7 +20,7 @@ from p2p.cli.target_node import NodeTarget, call_node, parse_response
 from p2p.node.settings_sync import find_previous_values, load_last_start_settings
 from ringrift_core.config import settings_patch
 from ringrift_core.config.loading import DEFAULT, PROFILES, LoadedSettings
-from ringrift_core.config.setting_scopes import apply_cluster_values, validate_cluster_values
+from ringrift_core.config.setting_scopes import apply_cluster_values, cluster_keys, validate_cluster_values
 from ringrift_core.config.settings_patch import Values
 from ringrift_core.errors import StorageError
 
@@ -76,8 +77,7 @@ def predict_games_at_start(loaded: LoadedSettings, state: ClusterState, folder: 
             previous = find_previous_values(last_start, state, node, values, is_founder=not folder.group.exists())
         values = {**state.settings.values, **settings_patch_for_restart(state, node, previous, values).values}
     sizes = {game: count_samples(state, game).size for game, learner in state.learners.items() if learner.current}
-    games = _predict_games(values, sizes)
-    return _add_first_plan(games, values, count_samples(state, games.active[0])) if games.active else games
+    return _predict_games(values, sizes, partial(count_samples, state))
 
 
 def _has_own_net(learner: Learner) -> bool:
@@ -116,13 +116,11 @@ def apply_budget_profile(target: NodeTarget, change: ConfigChangeRequest | None)
 def predict_games_at_node(values: Mapping[str, object], status: Mapping[str, Any]) -> PredictedGames:
     """Predict the games of a running cluster that will have these settings, by dotted key."""
     rows = {row["game"]: row for row in status["games"] if row.get("current")}
-    games = _predict_games(values, {game: row.get("size") for game, row in rows.items()})
-    if not games.active:
-        return games
-    if games.active[0] in rows:
+    cluster_values = {key: value for key, value in values.items() if key in cluster_keys()}
+    games = _predict_games(cluster_values, {game: row.get("size") for game, row in rows.items()}, GameSamples)
+    if games.active and games.active[0] in rows:  # only the node knows the samples of a game that has a net
         return replace(games, first_plan=tuple(rows[games.active[0]].get("plan", ())))
-    start_values = {"selfplay.bootstrap": values.get("selfplay.bootstrap", "heuristic")}
-    return _add_first_plan(games, start_values, GameSamples(games.active[0]))
+    return games
 
 
 def _reports_own_net(game: Mapping[str, Any]) -> bool:
@@ -152,18 +150,22 @@ def _read_profile() -> Values:
     return settings_patch.validate_patch({}, settings_patch.SettingsPatch(values)).values
 
 
-def _add_first_plan(games: PredictedGames, values: Mapping[str, Any], samples: GameSamples) -> PredictedGames:
-    settings = validate_cluster_values(values)
-    if samples.size is None and settings.selfplay.bootstrap == "expert":
-        samples = count_bundled_samples(samples.game)
-    return replace(games, first_plan=describe_plan(samples, settings))
-
-
-def _predict_games(values: Mapping[str, Any], sizes: Mapping[str, str | None]) -> PredictedGames:
+def _predict_games(
+    values: Mapping[str, object], sizes: Mapping[str, str | None], get_samples: Callable[[str], GameSamples]
+) -> PredictedGames:
     """`sizes` has the games that have a net, each with the size of that net if it is known."""
-    values = {**settings_patch.effective_values({}), **values}
-    active = tuple(game for game in values["games"] if game not in values["paused_games"])
-    games = PredictedGames(active, start_sizes={game: sizes.get(game) or BUNDLED_SIZE for game in active})
-    if values["selfplay.bootstrap"] == "expert":
-        return games
-    return replace(games, from_scratch=tuple(game for game in active if game not in sizes))
+    settings = validate_cluster_values(values)
+    active = settings.active_games
+    if not active:
+        return PredictedGames(active)
+
+    starts_from_bundled = settings.selfplay.bootstrap == "expert"
+    samples = get_samples(active[0])
+    if samples.size is None and starts_from_bundled:
+        samples = count_bundled_samples(samples.game)
+    return PredictedGames(
+        active,
+        from_scratch=() if starts_from_bundled else tuple(game for game in active if game not in sizes),
+        first_plan=describe_plan(samples, settings),
+        start_sizes={game: sizes.get(game) or BUNDLED_SIZE for game in active},
+    )

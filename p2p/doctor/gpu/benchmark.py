@@ -289,7 +289,6 @@ class GpuBenchmark:
     def _selfplay_task(self, sha256: str) -> SelfplayTask:
         """Selfplay as the loop plays it with a trained net, unless the settings say otherwise."""
         selfplay = self._settings.selfplay
-        is_version_set = "search_version" in selfplay.model_fields_set
         return SelfplayTask(
             game=self._plan.game,
             model=sha256,
@@ -298,7 +297,7 @@ class GpuBenchmark:
             full_share=selfplay.full_share or 1.0,
             opening_max=selfplay.opening_max,
             drawn_decisions=selfplay.drawn_decisions,
-            search_version=selfplay.search_version if is_version_set else TRAINED.search_version,
+            search_version=TRAINED.search_version if selfplay.search_version == "auto" else selfplay.search_version,
         )
 
     def _training_task(self, sha256: str) -> TrainingTask:

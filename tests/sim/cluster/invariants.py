@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, field
 
+from managers.deciders.learning.recipe import FIXED_RUN_GAMES
 from managers.deciders.scheduling.job_resources import job_memory_bytes
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.cluster_state import ClusterState, CommandResult, TransitionKind
@@ -81,11 +82,11 @@ class InvariantChecker:
         assert learner.total_data.games > learner.trained_games, "a training without new games"
         if learner.nets:
             new = learner.total_data.games - learner.trained_games
-            assert new >= self.settings.training.trigger_threshold_games, f"a training after {new} new games"
+            threshold = self.settings.training.trigger_threshold_games
+            assert new >= (FIXED_RUN_GAMES if threshold == "auto" else threshold), f"a training after {new} new games"
         running = [job for job in before.jobs.active.values() if job.kind == "training"]
-        assert len(running) < (self.settings.training.concurrency_limit or len(self.settings.games)), (
-            "too many trainings at once"
-        )
+        limit = self.settings.training.max_concurrent_jobs
+        assert len(running) < (len(self.settings.games) if limit == "auto" else limit), "too many trainings at once"
 
     def _promoted(self, before: ClusterState, after: ClusterState, body: Promote) -> None:
         then = before.learner(body.game).champion

@@ -29,7 +29,17 @@ from ringrift_core.nn.architecture_presets import ARCHS
 from ringrift_core.registry import RollbackThresholds
 
 # settings of a job whose defaults are the loop's own
-OWN_DEFAULTS = {"sims", "size", "steps", "batch_size", "save_every", "precision", "threads"}
+OWN_DEFAULTS = {
+    "sims",
+    "size",
+    "steps",
+    "batch_size",
+    "save_every",
+    "precision",
+    "threads",
+    "search_version",
+    "learning_rate",
+}
 SPEC_NAMES = {"batch_size": "batch", "ema_decay": "ema"}  # the documents' names for what a spec calls otherwise
 
 

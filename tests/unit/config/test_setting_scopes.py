@@ -65,9 +65,9 @@ def test_an_absent_key_has_its_default_and_per_node_values_stay():
     own = {"node.cores": 3, "node.node_id": "a", "training.bootstrap_threads": 2, "notify.url": "https://example.org/x"}
     effective = apply_cluster_values(load_local({**own, "seed": 5, "training.max_concurrent_jobs": 2}), {})
     assert effective == load_local(own)
-    assert effective.training.concurrency_limit is None
+    assert effective.training.max_concurrent_jobs == "auto"
     assert effective.node.model_fields_set == {"cores", "node_id"}
-    assert apply_cluster_values(effective, {"training.max_concurrent_jobs": 1}).training.concurrency_limit == 1
+    assert apply_cluster_values(effective, {"training.max_concurrent_jobs": 1}).training.max_concurrent_jobs == 1
 
 
 @pytest.mark.parametrize(

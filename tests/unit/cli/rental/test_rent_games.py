@@ -8,8 +8,9 @@ from managers.deciders.learning.starting_net import build_bundled_promotion
 from managers.machine.node_folder import NodeFolder
 from managers.state.commands import ChangeSettings
 from p2p.backup.restore import build_new_cluster_state
+from p2p.cli.rental.rent_games import predict_games_at_node
 from p2p.node.settings_sync import LastStartSettings
-from ringrift_core.config.settings_patch import explicitly_set_values
+from ringrift_core.config.settings_patch import effective_values, explicitly_set_values
 from ringrift_core.game.config_key import CONFIG_KEYS
 from tests.support.builders.cluster_state import add_net_command, digest
 from tests.unit.cli.harness import write_file
@@ -151,3 +152,9 @@ def test_a_trial_trains_the_games_of_the_rental_that_will_follow(rent, running, 
     respond_as_cluster(running, {})
     rent("--trial", code=2)  # the fake node does not begin the trial
     assert list(running.bodies) == ["/admin/config", "/admin/budget"]
+
+
+def test_the_first_plan_of_a_running_node_follows_its_settings():
+    values = effective_values({"selfplay.sims": 24}) | {"node.node_id": "a"}
+    plan = predict_games_at_node(values, {"games": []}).first_plan
+    assert [line for line in plan if "(set in" in line] == ["simulations: 24 (set in selfplay.sims)"]

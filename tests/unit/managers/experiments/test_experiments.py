@@ -243,13 +243,13 @@ def test_variants_train_as_the_loop_would_after_adopting_them():
     variants = [{"learning_rate": "3e-3"}, {"batch_size": 512}, {"size": "4x48", "steps": 7}]
     runs = Lab().plan(variants=variants, steps=100).design.runs
     assert [(run.learning_rate, run.steps, run.batch, run.size) for run in runs] == [
-        (0.001, 100, 256, None), (0.0015, 100, 256, None), (0.001, 50, 512, None), (0.001, 7, 256, "4x48"),
+        (0.001, 100, 256, None), (0.003, 100, 256, None), (0.001, 50, 512, None), (0.001, 7, 256, "4x48"),
     ]  # fmt: skip
     assert {run.parent for run in runs} == {digest(1)}
 
 
 @pytest.mark.parametrize(
-    ("name", "base", "tested", "later"), [("learning_rate", 0.002, 0.004, 0.006), ("batch_size", 256, 512, 128)]
+    ("name", "base", "tested", "later"), [("learning_rate", 0.001, 0.004, 0.006), ("batch_size", 256, 512, 128)]
 )
 def test_a_verdict_does_not_outlive_its_base(name, base, tested, later):
     key = f"training.{name}"
@@ -302,7 +302,7 @@ def test_players_are_fixed_at_the_start():
     ("fields", "message"),
     [
         ({"variants": ()}, "either"),
-        ({"variants": [{"learning_rate": 0.002}]}, "exactly like the base"),
+        ({"variants": [{"learning_rate": 0.001}]}, "exactly like the base"),
         ({"variants": [{"learning_rate": -1}]}, "training.learning_rate is -1"),
         ({"variants": [{"learning_rte": 1}]}, "learning_rate"),
         ({"variants": [{"selfplay.sims": 8}]}, "cannot be tested"),
@@ -326,8 +326,8 @@ def test_a_bad_request_names_its_cause(fields, message):
 @pytest.mark.parametrize(
     ("status", "weight", "expected"),
     [
-        ("finished", "outcome", "training.learning_rate=0.003 is better than the base (0.002): +191 Elo"),
-        ("failed", "trouble", "training.learning_rate=0.003 is better than the base (0.002): +191 Elo"),
+        ("finished", "outcome", "training.learning_rate=0.003 is better than the base (0.001): +191 Elo"),
+        ("failed", "trouble", "training.learning_rate=0.003 is better than the base (0.001): +191 Elo"),
         ("cancelled", "outcome", "Cancelled after 3 of 3 seeds"),
     ],
 )

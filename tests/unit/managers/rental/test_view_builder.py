@@ -4,6 +4,7 @@ import pytest
 
 from managers.cluster.hardware_reports import OWN_VERSIONS, GpuReport, NodeGpus
 from managers.cluster.heartbeat_table import NodeReport
+from managers.deciders.learning.recipe import FIXED_RUN_GAMES
 from managers.rental.auto_scaling import AutoScaler
 from managers.rental.view_builder import RenterObservations, build_cluster_view
 from managers.state.records.learners import SelfplayCount
@@ -45,7 +46,7 @@ def growth(fleet: MeteredFleet) -> tuple[int, str]:
 def test_games_that_wait_for_the_next_run_do_not_stop_renting():
     fleet = MeteredFleet().start_all()
     fleet.run(minutes=24)
-    assert fleet.cluster.learner().untrained_data.games > Settings().training.trigger_threshold_games
+    assert fleet.cluster.learner().untrained_data.games > FIXED_RUN_GAMES
     assert growth(fleet) == (996, "")
 
 

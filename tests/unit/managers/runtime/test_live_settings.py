@@ -7,9 +7,8 @@ from managers.deciders.scheduling.training_limits import diloco_machines_max
 from managers.rental.useful_machines import UsefulMachineLimit, find_demand_limit
 from managers.report.diagnostics.advice import build_advice
 from managers.report.node_status import StatusInputs, build_node_status
-from managers.runtime.live_settings import LiveSettings, list_cluster_games
-from managers.state.commands import Cancel, TakeRole
-from managers.state.records.members import LEADER
+from managers.runtime.live_settings import LiveSettings
+from managers.state.commands import Cancel
 from ringrift_core.config.loading import load_settings
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, StateBuilder, selfplay
 
@@ -84,17 +83,6 @@ def test_unusable_values_are_reported_and_the_others_apply(cluster):
         build_node_status(StatusInputs(cluster.state, live.current, cluster.now, (GAME,), conditions=live.conditions))
     ).advice
     assert "future.knob, slurm.enabled, training.size" in line.text
-
-
-def test_without_cluster_settings_a_follower_goes_by_the_games_that_are_played(cluster):
-    cluster.do(TakeRole(role=LEADER, node="a", session=1, lease_s=60, term=1))
-    live = follow(cluster)
-    cluster.count_games(5, game="hex8_4p", newest_at=cluster.now - 86_400)
-    cluster.count_games(5, game="hex8_3p", newest_at=cluster.now)
-    cluster.enqueue(selfplay("square8_2p"))
-    assert list_cluster_games(cluster.state, live.current) == ("hex8_3p", "square8_2p")
-    cluster.configure({"games": ("hex8_4p",)})
-    assert list_cluster_games(cluster.state, live.current) == ("hex8_4p",)
 
 
 @pytest.mark.parametrize(

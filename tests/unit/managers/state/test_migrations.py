@@ -6,20 +6,24 @@ from pathlib import Path
 
 import pytest
 
+from managers.deciders.learning.recipe import choose_base_rate
+from managers.deciders.settings_changes import settings_patch_for_undo
 from managers.log.disk import DiskFolder
 from managers.log.durable_log import DurableLog
 from managers.log.log_format import HEADER
 from managers.machine.format_versions import check_and_record_versions
 from managers.machine.node_folder import NodeFolder
-from managers.state.commands import ChangeSettings
+from managers.state.commands import ChangeSettings, StartExperiment
 from managers.state.migrations.earlier_formats import EarlierState
-from managers.state.records.experiments import Experiment, ExperimentPlan
+from managers.state.records.experiments import Experiment, ExperimentArm, ExperimentPlan
 from managers.state.records.jobs import JobStatus
 from managers.state.records.tasks import RivalTrainingTask, TrialDesign, TrialPlayer
 from managers.state.state_machine import SchemaTooNewError, StateMachine
+from ringrift_core.config.setting_scopes import validate_cluster_values
 from ringrift_core.registry.rollback_history import read_history
 from tests.support.builders.cluster_state import GAME, StateBuilder, selfplay, training
 from tests.support.system.archives import unpack
+from tests.unit.managers.experiments.test_experiments import Lab
 
 RELEASED = Path(__file__).parents[3] / "released"
 
@@ -67,6 +71,29 @@ def test_selfplay_with_a_process_on_each_of_several_cores_is_cancelled():
     single = cluster.enqueue(selfplay())
     cluster.enqueue(selfplay(), cores=16)
     assert list(migrate(cluster.state).jobs.active) == [single]
+
+
+def test_a_stored_learning_rate_gives_the_runs_their_former_rates_also_after_an_undo():
+    cluster = StateBuilder()
+    for revision, rate in enumerate((0.004, 0.006)):
+        cluster.do(ChangeSettings(expected=revision, values={"training.learning_rate": rate}, by="a", source="set"))
+    settings = migrate(cluster.state).settings
+    assert settings.origins.keys() == settings.values.keys()
+    for values, rates in (
+        (settings.values, [0.006, 0.003]),
+        (settings_patch_for_undo(settings, 2).values, [0.004, 0.002]),
+    ):
+        stored = validate_cluster_values(values).training
+        assert [choose_base_rate(stored, is_first_run=is_first).value for is_first in (True, False)] == rates
+
+
+def test_a_variant_of_an_old_experiment_names_the_rate_that_it_tested():
+    lab = Lab()
+    plan = lab.plan(variants=[{"learning_rate": 0.0015, "steps": 7}])
+    label = "training.learning_rate=0.003, training.steps=7"
+    old_arm = ExperimentArm(label=label, settings={"training.learning_rate": 0.003, "training.steps": 7})
+    lab.do(StartExperiment(plan=plan.model_copy(update={"name": label, "arms": (plan.arms[0], old_arm)})))
+    assert migrate(lab.state).experiments[1].plan == plan
 
 
 def test_an_old_experiment_keeps_its_expert():

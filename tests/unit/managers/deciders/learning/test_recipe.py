@@ -160,7 +160,7 @@ def test_the_learning_rate_follows_the_age_of_the_net_and_the_batch(samples, new
     assert (run.batch.value, run.learning_rate.value) == (batch, pytest.approx(rate))
 
 
-@pytest.mark.parametrize("training", [{"learning_rate": 0.002}, {"steps": 10}, {"size": "micro"}])
+@pytest.mark.parametrize("training", [{"learning_rate": 0.001}, {"steps": 10}, {"size": "micro"}])
 def test_the_rate_of_a_young_net_is_not_raised_beside_written_settings(training):
     assert plan(YOUNG, 30_000, training=training).learning_rate.value == 0.001
 
@@ -178,7 +178,7 @@ def test_the_rate_of_a_young_net_is_not_raised_beside_written_settings(training)
         ("training", {"steps": 800}, "window", 400_000),
         ("training", {"steps": 800}, "draws_until_test", 0),
         ("training", {"batch_size": 512}, "batch", 512),
-        ("training", {"learning_rate": 0.002}, "learning_rate", 0.001),
+        ("training", {"learning_rate": 0.003}, "learning_rate", 0.003),
         ("training", {"size": "small"}, "size", "small"),
         ("evaluation", {"time_share": 1}, "draws_until_test", 0),
     ],

@@ -89,7 +89,7 @@ def test_each_gpu_may_train_a_different_game_unless_a_limit_is_set(prefix, gpus,
 
 
 def test_loaded_default_settings_set_no_limit():
-    assert load_settings(environment={}).settings.training.concurrency_limit is None
+    assert load_settings(environment={}).settings.training.max_concurrent_jobs == "auto"
 
 
 @pytest.mark.parametrize(("prefix", "machines"), [("own.10", 8), ("guest.10", 2)])
