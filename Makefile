@@ -16,7 +16,7 @@ ifeq ($(MOVED)$(filter clean,$(MAKECMDGOALS)),yes)
 $(error this folder was renamed or moved; remove $(VENV) and run make again)
 endif
 
-.PHONY: demo test test-slow test-fast test-costs test-mutants check kernels tools javascript-tools system-packages soak-packages bench learn soak soak-short settings-soak experiment-soak backup-soak quiet-soak sync-soak hosts containers ddp night night-sim rent-soak laptop-soak environments fmt clean
+.PHONY: demo test test-slow test-fast test-costs test-mutants check kernels tools javascript-tools system-packages soak-packages bench learn soak soak-short settings-soak experiment-soak backup-soak quiet-soak rate-soak sync-soak hosts containers ddp night night-sim rent-soak laptop-soak environments fmt clean
 
 demo: $(VENV)/run.stamp  ## three nodes on this machine until each has a champion, in a terminal until Ctrl-C; continues where it was stopped
 	$(BIN)/ringrift-p2p up --nodes 3 --profile demo --until-champion --stay --minutes 60 --data-dir $(OUT)/demo
@@ -140,6 +140,11 @@ backup-soak: $(VENV)/dev.stamp kernels  ## 100 backups while shards are merged a
 quiet-soak: $(VENV)/dev.stamp kernels  ## three healthy nodes with backups, a webhook and `serve` raise no alarm in 30 minutes with a full restart
 	rm -rf $(OUT)/quiet
 	$(BIN)/python -m tests.soak.quiet_cluster $(OUT)/quiet --minutes 30
+
+rate-soak: $(VENV)/dev.stamp kernels  ## an owner and two guests at 20,000 samples a second each for 20 minutes, and a synthetic day of shards
+	rm -rf $(OUT)/rate
+	$(BIN)/python -m tests.soak.full_rate $(OUT)/rate/cluster --minutes 20
+	$(BIN)/python -m tests.soak.measurements.shard_day $(OUT)/rate/day
 
 sync-soak: $(VENV)/dev.stamp kernels  ## as root: each sync strategy delivers nets to eight hosts; the default against an earlier commit
 	rm -rf $(OUT)/sync

@@ -29,9 +29,12 @@ SELFPLAY = Rate(20_000, "samples/s of selfplay on an RTX 4090", "assumed; the CU
 TRAINING = Rate(200_000, "draws/s in large batches on an RTX 4090", "assumed; the CUDA graph is not measured")
 SHORTEST_STEP = Rate(0.0027, "s of GPU time for a step with a batch of 256", "measured on an H200, without a graph")
 CORE_SELFPLAY = Rate(222, "samples/s of selfplay on one core", "measured on Zen 3 by benchmarks.board_costs")
+# Fitted to `ringrift bench selfplay` with nano and micro, and to benchmarks.board_costs on all boards, within a third.
+CORE_SEARCH = Rate(80e-6, "s of a core to search a position", "fitted to measurements on a Xeon and Zen 3")
+CORE_NET = Rate(1e11, "multiplications/s of a net on one core", "fitted to the same measurements")
 GPU_CORES = Rate(3, "cores that a playing GPU needs", "assumed: one each to drive it, to write and for the node")
 SAMPLE_BYTES = Rate(29, "bytes of a sample in a shard", "measured on 256 games of `expert`")
-RATES = (SELFPLAY, TRAINING, SHORTEST_STEP, CORE_SELFPLAY, GPU_CORES, SAMPLE_BYTES)
+RATES = (SELFPLAY, TRAINING, SHORTEST_STEP, CORE_SELFPLAY, CORE_SEARCH, CORE_NET, GPU_CORES, SAMPLE_BYTES)
 
 # Measured with two players by benchmarks.board_costs; roughly on the large boards.
 EVALUATIONS_PER_SAMPLE = {"square8": 29, "hex8": 37, "square19": 47, "hexagonal": 64}
@@ -88,6 +91,11 @@ def selfplay_samples_per_s(game: str, size: str) -> float:
 def training_draws_per_s(game: str, size: str) -> float:
     """Estimate how many samples an RTX 4090 trains on per second, in large batches."""
     return TRAINING.value / _relative_work(game, size)
+
+
+def core_position_s(game: str, size: str) -> float:
+    """Estimate the time in which one core searches and evaluates a position, as in a match."""
+    return CORE_SEARCH.value + inference_multiplications(game, size) / CORE_NET.value
 
 
 def evaluations_per_sample(game: str) -> int:

@@ -41,9 +41,9 @@ class MatchedOffer:
 
     @property
     def price_with_traffic(self) -> float:
-        """Dollars per hour with the expected traffic."""
+        """Dollars per hour with traffic on the high side, so that a host with expensive traffic is no bargain."""
         traffic = self.offer.traffic_price
-        return self.price + traffic.expected_dollars_per_hour + traffic.setup_download_dollars / RENTAL_H
+        return self.price + traffic.budgeted_dollars_per_hour + traffic.setup_download_dollars / RENTAL_H
 
     @property
     def speed(self) -> float:

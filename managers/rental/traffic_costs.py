@@ -16,9 +16,12 @@ from ringrift_core.units import GB, HOUR_S
 
 READING_S = 180.0  # time between two readings of a machine's counters
 INSTALL_GB = 4.0  # downloaded once: the image, and PyTorch with its CUDA libraries
-SHARD_BYTES_S = 30_000  # assumed traffic of one GPU's games, for their second copy and for trainers
-EXPECTED_GB_PER_HOUR = (PLAYER_BYTES_S + HELPER_BYTES_S + RUN_COPY_BYTES_S + SHARD_BYTES_S) * HOUR_S / GB  # each way
-UNMEASURED_GB_PER_HOUR = 3 * EXPECTED_GB_PER_HOUR  # a new machine fetches the nets of all games, and may train
+# Each way, as simulated at assumed GPU speeds by tests/sim/budget_nights.py: 0.2 with one game, and 0.3 with twelve.
+EXPECTED_GB_PER_HOUR = 0.3
+SHARD_BYTES_S = 30_000  # second copies of games
+BUDGETED_GB_PER_HOUR = (PLAYER_BYTES_S + HELPER_BYTES_S + RUN_COPY_BYTES_S + SHARD_BYTES_S) * HOUR_S / GB
+# A new machine fetches the nets of all games, and may send all its games to a trainer.
+UNMEASURED_GB_PER_HOUR = 3 * BUDGETED_GB_PER_HOUR
 UNREPORTED_GB_PER_HOUR = 10.0  # each way; the budget has a reserve for this much that only a later bill will show
 PLAUSIBLE_BYTES_PER_S = 1.25e9  # 10 Gbit/s; limits what a false reading can take from the budget
 SMOOTHING_S = 900.0  # the measured rate is averaged over this time
@@ -41,6 +44,11 @@ class TrafficPrice(StateRecord):
     def expected_dollars_per_hour(self) -> float:
         """The cost of a typical machine's traffic."""
         return EXPECTED_GB_PER_HOUR * (self.download + self.upload)
+
+    @property
+    def budgeted_dollars_per_hour(self) -> float:
+        """The cost if a machine uses up its budgets for nets and copies."""
+        return BUDGETED_GB_PER_HOUR * (self.download + self.upload)
 
     @property
     def reserve_dollars_per_hour(self) -> float:
@@ -102,7 +110,7 @@ class TrafficCostMeter(StateRecord):
                 total = self.settled_dollars + measured
                 rate += min(1.0, elapsed_s / SMOOTHING_S) * (measured * HOUR_S / elapsed_s - rate)
 
-        rate = max(rate, self.price.expected_dollars_per_hour)
+        rate = max(rate, self.price.budgeted_dollars_per_hour)
         meter: TrafficCostMeter = self
         return replace(meter, settled_dollars=total, settled_at=reading.at, dollars_per_hour=rate, reading=reading)
 

@@ -11,7 +11,7 @@ from math import inf
 
 from pydantic import Field
 
-from managers.audit.schedule import OWN_DUTY
+from managers.audit.schedule import INTERVAL_S, OWN_DUTY
 from managers.audit.time_budget import DUTY
 from managers.deciders.learning.growth import DRAWS_TO_REACH, next_size
 from managers.deciders.learning.traffic_budgets import LEADER_BYTES_S, PLAYER_BYTES_S
@@ -28,6 +28,7 @@ from managers.report.learning.durations import scale_cost_to_board_size
 from managers.runtime.clock import SteadyClock
 from managers.state.records.base import StateRecord
 from p2p.auth.token_credentials import SecretToken
+from p2p.exchange.audits.auditor import SCREENED_BYTES
 from p2p.exchange.audits.shard_source import ARCHIVE_BYTES_S
 from p2p.rental.offers import explain_no_offers, fetch_offers
 from p2p.rental.providers import runpod, vast
@@ -198,7 +199,7 @@ def build_forecast(
         notes = (*notes, f"a new Runpod account may run only {runpod.FIRST_TIER_GPUS} GPUs; more need a higher tier")
 
     first = selected if ledger.gains is None else selected[: max(FIRST_MACHINES, rented_count)]
-    first_rate = sum(choice.price_with_traffic for choice in first)
+    first_rate = sum(choice.price + choice.offer.traffic_price.expected_dollars_per_hour for choice in first)
     checks_s = (len(offers) - 1) // settings.nodes_per_check * settings.check_seconds
     return CostForecast(
         machines=len(offers),
@@ -265,7 +266,9 @@ def _describe_hardware(offer: MachineOffer) -> str:
 def estimate_leader_load(machines: int, games: int) -> LeaderLoadEstimate:
     """The load of a leader with this many rented machines, which train this many games."""
     control_bytes_s = BASE_BYTES_S + MACHINE_BYTES_S * machines
-    download_bytes_s = control_bytes_s + ARCHIVE_BYTES_S + min(LEADER_BYTES_S, games * PLAYER_BYTES_S)
+    download_bytes_s: float = control_bytes_s + ARCHIVE_BYTES_S + min(LEADER_BYTES_S, games * PLAYER_BYTES_S)
+    if machines == 1:  # no other guest can screen it
+        download_bytes_s += SCREENED_BYTES / INTERVAL_S
     verification = DUTY + NET_READING_CORES + (OWN_DUTY if machines < AUDITORS_MIN else 0.0)
     return LeaderLoadEstimate(
         cores=BASE_CORES + MACHINE_CORES * machines + verification,

@@ -25,7 +25,7 @@ from managers.machine.gpu_rates import RATES
 from managers.rental import auto_scaling
 from managers.rental.ledger import Ledger, RentalEndCause
 from managers.rental.offer_ranking import MatchedOffer
-from managers.rental.traffic_costs import INSTALL_GB
+from managers.rental.traffic_costs import EXPECTED_GB_PER_HOUR, INSTALL_GB
 from managers.state.records.rating_lookups import find_start_strength, list_strengths
 from ringrift_core.evaluation.ratings.gains import GAIN_MIN_ELO, judge_gain
 from ringrift_core.game.config_key import ConfigKey
@@ -83,7 +83,8 @@ def list_work_figures(night: NightResult) -> Iterator[Figure]:
     yield Figure("minutes until every game has its first verdict", first_verdict_s / 60, most=60)
     traffic_bytes = sum(node.link.up.carried.total() + node.link.down.carried.total() for node in rented)
     running_gb = traffic_bytes / GB - INSTALL_GB * len(rented)
-    yield Figure("traffic of a machine each way, GB per hour", running_gb / 2 / (rented_s / HOUR))
+    gb_per_hour = running_gb / 2 / (rented_s / HOUR)
+    yield Figure("traffic as a multiple of the forecast's", gb_per_hour / EXPECTED_GB_PER_HOUR, least=0.5, most=2)
     yield Figure(
         "positions evaluated per dollar, millions", sum(node.selfplay_positions for node in rented) / 1e6 / bill
     )

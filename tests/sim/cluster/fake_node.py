@@ -16,6 +16,7 @@ from managers.deciders.scheduling.job_resources import job_memory_bytes, uses_ne
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.jobs.game_counts import report_interval_s
 from managers.jobs.progress_summary import JobProgress, ProgressMetrics
+from managers.machine.gpu_rates import core_position_s
 from managers.state.cluster_state import CommandResult
 from managers.state.commands import (
     Complete,
@@ -43,7 +44,7 @@ from ringrift_core.players.names import NET_SIMS
 from ringrift_core.selfplay.spool import PACK_S
 from ringrift_core.training.sample_reuse import spent_sample_budget
 from ringrift_core.units import GB
-from tests.sim.cluster.machine_speeds import MATCH_SEARCH, SMALL, UniformMachines, Workload, mean_sims
+from tests.sim.cluster.machine_speeds import MATCH_SEARCH, UniformMachines, Workload, mean_sims
 from tests.sim.cluster.resources import DiskSpace, InternetLink
 from tests.sim.cluster.selfplay import SelfplayOutput
 from tests.sim.cluster.shards import Shard
@@ -264,7 +265,7 @@ class FakeNode:
         attempt.outcome = self._outcome(attempt.job)
 
         def match_s(games: int, sims: int = NET_SIMS) -> float:
-            return games / SMALL.games_per_s(sims, work)
+            return games * work.positions_per_game(sims) * core_position_s(work.game, work.size)
 
         yield self.machines.start_s
         if isinstance(task, RatingTask):
