@@ -1,4 +1,4 @@
-"""A simulated GPU with memory and time slices, shared by real processes (CONTRIBUTING.md).
+"""A simulated GPU with memory and a speed, for one real process at a time.
 
-Open first: `simulated_gpu.py`, which a test starts. `gpu_job.py` is the job program that computes on it.
+Open first: `driver.py`. `fake_torch.py` lets PyTorch compute on it, and `nvml.py` shows it to a node.
 """

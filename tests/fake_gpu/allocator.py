@@ -30,7 +30,7 @@ class CachingAllocator:
     """The memory of one process on one GPU."""
 
     def __init__(self, reserve: Callable[[int], bool]) -> None:
-        """`reserve` is as `Device.reserve`."""
+        """`reserve` is as `Driver.reserve`."""
         self._reserve = reserve
         self._lock = RLock()
         self.allocated: Counter[int] = Counter()  # bytes by stream

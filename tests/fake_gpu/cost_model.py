@@ -1,4 +1,4 @@
-"""The cost model of a GPU: time and memory of inference and training, and the shares of processes that share it.
+"""The cost model of a GPU: time and memory of inference and training.
 
 Convolutions run at a share of the GPU's peak, everything else at a share of its memory's bandwidth; a small batch takes
 as long as its kernels take to launch. The work of each net is counted (count_nets.py); the shares are assumptions.
@@ -6,7 +6,6 @@ as long as its kernels take to launch. The work of each net is counted (count_ne
 
 import csv
 from dataclasses import dataclass
-from math import perm
 from pathlib import Path
 
 PEAK_SHARE = 0.4  # of the dense 16-bit peak that convolutions reach
@@ -20,8 +19,6 @@ BACKWARD = 2.0  # a backward pass takes this many times as long as the forward p
 CONTEXT_BYTES = 500 << 20  # of each process: the CUDA context with the kernels and workspaces of cuDNN and cuBLAS
 ALLOCATOR_OVERHEAD = 1.5  # reserved memory over the peak of live tensors
 TRAINING_COPIES = 5  # of the weights in fp32: net, average, gradients and two moments
-SEARCH_S = {"hex8": 8e-6, "square8": 8e-6, "hexagonal": 25e-6, "square19": 20e-6}  # of a core per evaluated position
-SAMPLE_S = 10e-6  # of a core to prepare a training sample
 TABLE = Path(__file__).with_name("net_costs.csv")
 
 
@@ -73,11 +70,6 @@ def batch_s(card: str, board: str, size: str, positions: int, precision: str = "
     return max(LAUNCH_S * net.kernels, positions * position_s)
 
 
-def step_s(card: str, board: str, size: str, samples: int, precision: str = "fp16") -> float:
-    """Seconds for a training step."""
-    return (1 + BACKWARD) * batch_s(card, board, size, samples, precision)
-
-
 def activation_bytes(board: str, size: str, positions: int, precision: str = "fp16", *, training: bool = False) -> int:
     """Memory that the allocator reserves for one pass."""
     net = NETS[board, size]
@@ -90,17 +82,3 @@ def process_bytes(board: str, size: str, positions: int, precision: str = "fp16"
     weight_bytes = 4 * TRAINING_COPIES if training else 4 if precision == "fp32" else 2
     activations = activation_bytes(board, size, positions, precision, training=training)
     return CONTEXT_BYTES + weight_bytes * NETS[board, size].weights + activations
-
-
-def time_shares(card: str, board: str, size: str, players: int, *, training: bool) -> tuple[float, float]:
-    """The shares of a GPU's time that training and all selfplay processes get; the GPU idles for the rest.
-
-    Processes with pending work get equal time slices. Training always has work, and each of `players` alternates
-    between its core and the GPU: a closed queueing network with processor sharing.
-    """
-    load = batch_s(card, board, size, 1024) / 1024 / SEARCH_S[board]
-    weights = [perm(players, waiting) * load**waiting for waiting in range(players + 1)]
-    if not training:
-        return 0.0, 1 - 1 / sum(weights)
-    share = sum(weights) / sum((waiting + 1) * weight for waiting, weight in enumerate(weights))
-    return share, 1 - share

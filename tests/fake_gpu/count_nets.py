@@ -9,12 +9,13 @@ from torch.utils._pytree import tree_leaves
 from torch.utils.flop_counter import FlopCounterMode
 
 from managers.deciders.learning.growth import FIRST_SIZE
+from ringrift_core.game.board_types import SHAPES
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.architecture_presets import ARCHS
 from ringrift_core.nn.autotune.inference_settings import random_positions
 from ringrift_core.nn.net import Net, NetInputs
 from ringrift_core.nn.net_evaluator import NetEvaluator
-from tests.fake_gpu.cost_model import SEARCH_S, TABLE, NetCost
+from tests.fake_gpu.cost_model import TABLE, NetCost
 
 POSITIONS = 64
 SIZES = (FIRST_SIZE, *ARCHS)
@@ -62,5 +63,5 @@ def count_net(board: str, size: str) -> NetCost:
 
 if __name__ == "__main__":
     header = ("board", "size", *(field.name for field in fields(NetCost)))
-    rows = [(board, size, *astuple(count_net(board, size))) for board in SEARCH_S for size in SIZES]
+    rows = [(board, size, *astuple(count_net(board, size))) for board in SHAPES for size in SIZES]
     TABLE.write_text("".join(",".join(map(str, row)) + "\n" for row in (header, *rows)))

@@ -7,7 +7,6 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from functools import partial
 from types import SimpleNamespace
 
 import torch
@@ -23,13 +22,11 @@ class Context:
     """A process's CUDA context on one GPU."""
 
     def __init__(self, driver: Driver, index: int) -> None:
-        if error := driver.call("context"):
-            raise RuntimeError(f"CUDA error: {error}")
+        driver.create_context()
         self.driver, self.device = driver, torch.device("cuda", index)
-        self.allocator = CachingAllocator(partial(driver.call, "reserve"))
+        self.allocator = CachingAllocator(driver.reserve)
         self.pool = itertools.cycle(range(1, STREAM_POOL + 1))
         self.thread = threading.local()
-        self.loaded: set[str] = set()  # precisions whose kernels are loaded
 
     @property
     def stream_id(self) -> int:
@@ -60,11 +57,11 @@ class Event:
 
     def __init__(self, cuda: "FakeCuda") -> None:
         self._cuda = cuda
-        self._position: tuple[Driver, int] | None = None
+        self._position: tuple[Driver, float] | None = None
 
     def record(self, stream: Stream | None = None) -> None:
         driver = (stream or self._cuda.current_stream()).context.driver
-        self._position = driver, driver.launched
+        self._position = driver, driver.done_at
 
     def synchronize(self) -> None:
         if self._position is not None:
@@ -109,12 +106,9 @@ class FakeCuda:
 
     def get_device_properties(self, device=None):
         driver = self._drivers[self._index(device)]
-        (major, minor), total = CARDS[driver.name].capability, driver.call("memory")[1]
+        (major, minor), total = CARDS[driver.name].capability, driver.memory()[1]
         uuid = driver.uuid.removeprefix("GPU-")
         return SimpleNamespace(name=driver.name, uuid=uuid, major=major, minor=minor, total_memory=total)
-
-    def utilization(self, device=None):
-        return self._drivers[self._index(device)].call("load")
 
     def synchronize(self, device=None):
         self.context(device).driver.wait()
@@ -141,7 +135,7 @@ class FakeCuda:
             context.allocator.empty_cache()
 
     def mem_get_info(self, device=None):
-        return self.context(device).driver.call("memory")
+        return self.context(device).driver.memory()
 
     def memory_allocated(self, device=None):
         return self.context(device).allocator.allocated.total()

@@ -16,12 +16,10 @@ from torch import Tensor, nn
 from ringrift_core.nn.architecture_presets import FINISH_ROUNDS
 from ringrift_core.nn.net import Net, NetInputs, NetOutputs
 from tests.fake_gpu.allocator import Block
-from tests.fake_gpu.cost_model import BACKWARD, NETS, SAMPLE_S, activation_bytes, batch_s
+from tests.fake_gpu.cost_model import BACKWARD, NETS, activation_bytes, batch_s
 from tests.fake_gpu.driver import Driver
 from tests.fake_gpu.fake_cuda import Context, FakeCuda
 
-LOADING_S = 0.6  # of a core for kernels, at the first pass in a precision
-HOST_LAUNCH_S = 6e-6  # of a core for each kernel
 OPTIMISER_BYTES = 12  # for each weight: its gradient and two moments
 PRECISIONS = {torch.float32: "fp32", torch.bfloat16: "bf16", torch.float16: "fp16"}
 NOISE = torch.randn(1 << 21, generator=torch.Generator().manual_seed(1))
@@ -109,18 +107,12 @@ def forward(net: Net, exact_max: int, inputs: NetInputs, *, auxiliary: bool = Fa
     training = torch.is_grad_enabled() and weight.requires_grad
     if training and net not in optimiser_blocks:
         optimiser_blocks[net] = context.allocate(OPTIMISER_BYTES * cost.weights)
-        context.driver.call("new_run")  # the steps so far were those of the tuner
     activations = [context.allocate(activation_bytes(*batch, training=training))]
-    if precision not in context.loaded:
-        context.loaded.add(precision)
-        context.driver.launch(0.0, LOADING_S)
-    if training:
-        context.driver.compute(SAMPLE_S * len(inputs.counts))
-    seconds, host_s = batch_s(context.driver.name, *batch), HOST_LAUNCH_S * cost.kernels
-    context.driver.launch(seconds, host_s)
+    seconds = batch_s(context.driver.name, *batch)
+    context.driver.launch(seconds)
 
     def backward(_gradient: Tensor) -> None:
-        context.driver.launch(BACKWARD * seconds, BACKWARD * host_s, backward=True)
+        context.driver.launch(BACKWARD * seconds)
         activations.clear()
 
     exact = len(inputs.counts) <= exact_max and not auxiliary

@@ -19,9 +19,8 @@ from managers.machine.gpu_probe import GpuProbe
 from p2p.cli.node import app
 from p2p.doctor.gpu.benchmark import BenchmarkError, GpuBenchmarkPlan, count_ringrift_jobs_on_host
 from p2p.doctor.gpu.benchmark_verdicts import FASTER, SELFPLAY_BUSY
-from tests.fake_gpu.driver import FOLDER
+from tests.fake_gpu.driver import FOLDER, SimulatedGpu
 from tests.fake_gpu.nvml import SimulatedNvml
-from tests.fake_gpu.simulated_gpu import SimulatedGpu
 from tests.support.system.waiting import DEADLINE_S
 
 UUID = "GPU-aaaaaaaa-0000-0000-0000-000000000000"
@@ -64,8 +63,7 @@ class Machine:
 
 @pytest.fixture
 def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    with SimulatedGpu(tmp_path / "gpus", "NVIDIA GeForce RTX 3070", UUID, real_time=True) as gpu:
-        yield Machine(gpu, monkeypatch)
+    return Machine(SimulatedGpu(tmp_path / "gpus", "NVIDIA GeForce RTX 3070", UUID), monkeypatch)
 
 
 def failed(found: dict[str, Any]) -> dict[str, str]:
