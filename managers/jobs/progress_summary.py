@@ -30,7 +30,7 @@ class ProgressMetrics(StateRecord):
     """What a job's node has measured (progress_estimator.py). A field is None if it is unknown or does not apply."""
 
     share: Share | None = None  # how much of the job is done; never falls within an attempt
-    per_s: Amount | None = None  # steps of a training run, games of other nodes
+    per_s: Amount | None = None  # steps of a training run, games of other jobs
     run: RunTimeEstimate | None = None
     compiled: Share | None = None  # share of the kernels that are ready, while the job is waiting for them
     unsaved_games: Annotated[int, Field(ge=0, le=GAUGE_MAX)] = 0  # finished, and not in a shard yet
@@ -119,7 +119,7 @@ def _format_gauntlet_progress(report: Mapping[str, object]) -> str:
     if games is None or wins is None or cap is None or not isinstance(opponent, str):
         return "playing its first games" if "device" in report else ""
     parts = get_number(report, "parts")
-    parts_text = f"; {parts:.0f} {'part' if parts == 1 else 'parts'} played by other jobs" if parts else ""
+    parts_text = f"; {parts:.0f} {'part' if parts == 1 else 'parts'} played by other nodes" if parts else ""
     if opponent in ABLATIONS:
         opponent = OpponentRole(opponent).label
     return f"won {wins:.0f} of {games:.0f} games against {opponent[:40]} (up to {cap:.0f} are played){parts_text}"

@@ -1,8 +1,11 @@
 """The loop on a node with GPUs beside one without: who computes where."""
 
+from dataclasses import replace
+
 import pytest
 
 from ringrift_core.config.schema import Settings
+from ringrift_core.game.config_key import CONFIG_KEYS
 from tests.sim.cluster.machine_speeds import GpuMachines
 from tests.sim.cluster.simulator import ClusterSim, SimPlan
 
@@ -33,6 +36,22 @@ def test_selfplay_keeps_the_gpus_busy_and_training_always_has_one():
     assert len(sim.state.learner(GAME).reigns) > 1
     assert trained_on_gpu == trained > 0
     assert busy / looks == pytest.approx(2, abs=0.2)
+
+
+def test_twelve_games_take_turns_on_two_gpus_and_four_cores_test_the_small_boards_within_an_hour():
+    games = tuple(map(str, CONFIG_KEYS))
+    settings = Settings.model_validate({"games": games, "selfplay": {"bootstrap": "expert"}})
+    machines = GpuMachines(0.25, slots=7168)
+    plan = SimPlan(1, settings, {"a": 4, "b": 4}, gpus={"a": 1, "b": 1}, machines=machines, wake_s=5.0)
+    sim = ClusterSim(replace(plan, without=frozenset({"ROLLBACK"})))
+    sim.run(1800)
+    assert [game for game in games if not sim.state.learner(game).history] == []
+
+    sim.run(1800)
+    tested = {
+        job.game for job in sim.state.jobs.finished.values() if (job.kind, job.status) == ("gauntlet", "succeeded")
+    }
+    assert tested >= {game for game in games if game.startswith(("square8", "hex8"))}
 
 
 def lan(mbit):

@@ -5,7 +5,13 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from managers.deciders.scheduling.ddp_groups import gpus_used_for_batch
-from managers.deciders.scheduling.job_resources import is_open_ended, is_preemptible, job_memory_bytes, uses_gpu
+from managers.deciders.scheduling.job_resources import (
+    is_on_large_board,
+    is_open_ended,
+    is_preemptible,
+    job_memory_bytes,
+    uses_gpu,
+)
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.unschedulable_reasons import INSUFFICIENT_MEMORY
 from managers.state.commands import Assign, Cancel, CommandPayload
@@ -33,6 +39,7 @@ TOO_FEW_CORES = _unschedulable_reason("InsufficientCores", "too few cores")
 TOO_LITTLE_MEMORY = _unschedulable_reason(INSUFFICIENT_MEMORY, "too little memory")
 ALREADY_TRAINING = _unschedulable_reason("AlreadyTraining", "is already training a net")
 NO_GPU = _unschedulable_reason("NoGpu", "no GPU is available")
+SMALL_BOARD_CORE = _unschedulable_reason("SmallBoardCore", "its last core for matches is kept for the small boards")
 HAS_GPU = _unschedulable_reason("HasGpu", "it plays selfplay on its GPUs")
 
 
@@ -59,6 +66,7 @@ class FreeCapacity:
     free_cores: int
     other_cores: int  # cores of jobs other than selfplay and trials
     gauntlet_cores: int  # the part of `other_cores` that gauntlets have; a training run does not wait for it
+    long_matches: int  # gauntlets and ratings on large boards, which take hours
     other_cores_max: int  # limit of `other_cores`: the rest is kept for selfplay
     memory_bytes: float  # memory that is left for further jobs
     selfplay: list[Job]  # preemptible jobs, the newest last
@@ -83,6 +91,7 @@ class FreeCapacity:
             free_cores=member.cores - sum(job.cores for job in on_cores),
             other_cores=sum(job.cores for job in on_cores if job.kind not in ON_SELFPLAY_CORES),
             gauntlet_cores=sum(job.cores for job in running if job.kind in GAUNTLET_KINDS),
+            long_matches=sum(map(_is_long_match, running)),
             other_cores_max=member.cores - kept_for_selfplay,
             memory_bytes=free_bytes,
             selfplay=sorted(filter(is_preemptible, running), key=lambda job: job.started_at or NOT_STARTED),
@@ -138,6 +147,8 @@ class FreeCapacity:
         if job.kind not in {"selfplay", "canary"}:  # a canary is short, and a rollback may depend on it
             if self.reserved:
                 return CORES_RESERVED
+            if self.gpus and _is_long_match(job) and self.long_matches >= max(1, self.other_cores_max - 1):
+                return SMALL_BOARD_CORE
             # Jobs stay within the cores that are not kept for selfplay, but the first one may always start.
             other_cores = self.other_cores - (self.gauntlet_cores if job.kind == "training" else 0)
             if job.kind != "trial" and other_cores > 0 and other_cores + cores > self.other_cores_max:
@@ -187,6 +198,7 @@ class FreeCapacity:
         self.free_cores -= cores
         self.memory_bytes -= needed_bytes
         self.assigned_cores += cores
+        self.long_matches += _is_long_match(job)
         self.is_training |= job.process_kind == "training"
         if job.kind not in ON_SELFPLAY_CORES:
             self.other_cores += cores
@@ -216,6 +228,10 @@ class FreeCapacity:
 def _count_required_gpus(job: Job) -> int:
     """The fewest GPUs that a job can start with. A DDP helper needs as many as its run has."""
     return max(1, job.task.devices) if job.task.kind == "helper" else 1
+
+
+def _is_long_match(job: Job) -> bool:
+    return job.kind in {"gauntlet", "rating"} and is_on_large_board(job.task)
 
 
 def _booked_bytes(job: Job) -> int:

@@ -254,11 +254,14 @@ class JobPlacer:
         return member is not None and member.node not in self._free and now - member.joined_at < RETURN_WAIT_S
 
     def _reserve_nodes(self, job: Job, now: float) -> None:
-        """Keep later jobs off the cores that could run this one, so that it does not starve."""
+        """Keep later jobs off the cores that could run this one, so that it does not starve.
+
+        A node with GPUs needs no reservation: each of its jobs can start with one core or GPU, so priority suffices.
+        """
         refused = {*self._selector.refusals(job), *self._gpuless_nodes(job, now)}
         for node, capacity in self._free.items():
             has_memory = capacity.memory_max_bytes >= capacity.job_memory_needed(job)
-            if node not in refused and has_memory and not capacity.gets_gpu(job):
+            if node not in refused and has_memory and not capacity.gpus:
                 capacity.reserved = True
 
     def wait_conditions(self) -> Iterator[Condition]:

@@ -30,6 +30,11 @@ def uses_gpu(task: Task) -> bool:
     return uses_net(task) and task.kind not in MATCH_KINDS
 
 
+def is_on_large_board(task: Task) -> bool:
+    """Whether a job plays or trains a game on a large board, where a game costs up to a hundred times as much."""
+    return task.game.partition("_")[0] in LARGE_BOARDS
+
+
 def is_open_ended(job: Job) -> bool:
     """Whether a job is selfplay that runs until it is cancelled."""
     return isinstance(job.task, SelfplayTask) and not job.task.games
@@ -55,7 +60,7 @@ def job_memory_bytes(task: Task, *, on_gpu: bool = False) -> int:
 
     Selfplay takes more where there is more (concurrency.py).
     """
-    is_large = task.game.partition("_")[0] in LARGE_BOARDS
+    is_large = is_on_large_board(task)
     if not uses_net(task):
         return LARGE_GAMES_BYTES if is_large else GAMES_BYTES
     needed = LARGE_TRAINING_BYTES if is_large and effective_task(task).kind == "training" else NET_BYTES

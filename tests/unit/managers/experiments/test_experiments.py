@@ -114,7 +114,7 @@ def test_rented_gpus_run_the_trials_and_the_loop_gets_other_ones():
     lab.tick()
     loop_nodes = {lab.job(job).node for job in loop_jobs}
     assert all(map(lab.state.is_rented, nodes | loop_nodes))
-    assert nodes.isdisjoint(loop_nodes)
+    assert lab.job(loop_jobs[1]).node not in nodes  # the gauntlet needs only a core
     assert lab.finish().unit == "GPU"
 
 

@@ -227,7 +227,7 @@ def _queue_everything(cluster: StateBuilder, net: str) -> None:
     running = cluster.enqueue(selfplay())
     cluster.lease(running)
     cluster.do(asked.ExpireLeases(node="n1", session=3))
-    cluster.do(asked.MarkJobStarted(job=running, fence=cluster.lease(running)))
+    cluster.do(asked.MarkJobStarted(job=running, fence=cluster.lease(running, gpus=1)))
 
 
 def test_a_state_is_the_same_after_a_dump_and_a_load(full: ClusterState):

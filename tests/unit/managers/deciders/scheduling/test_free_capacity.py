@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.scheduling.free_capacity import HAS_GPU, NO_GPU, SELFPLAY_SHARE, FreeCapacity
+from managers.deciders.scheduling.free_capacity import HAS_GPU, NO_GPU, SELFPLAY_SHARE, SMALL_BOARD_CORE, FreeCapacity
 from managers.deciders.scheduling.job_resources import uses_gpu
 from tests.support.builders.cluster_state import OTHER_GAME, selfplay
 from tests.unit.managers.deciders.snapshots import (
@@ -14,6 +14,8 @@ from tests.unit.managers.deciders.snapshots import (
     make_run,
     make_trial,
 )
+
+LONG_MATCH = make_gauntlet(game="hexagonal_2p")
 
 
 def build_capacity(*tasks, gpus=0, kept=0, **member):
@@ -34,6 +36,9 @@ def build_capacity(*tasks, gpus=0, kept=0, **member):
         ([make_gauntlet()], {"gpus": 1, "cores": 1}, make_run(), ""),
         ([make_trial()], {"gpus": 1}, make_helper(), NO_GPU.message),
         ([make_play()], {"gpus": 1}, make_helper(devices=2), NO_GPU.message),
+        ([LONG_MATCH], {"gpus": 1, "kept": 2}, LONG_MATCH, SMALL_BOARD_CORE.message),
+        ([LONG_MATCH], {"gpus": 1, "kept": 2}, make_gauntlet(), ""),
+        ([], {"gpus": 1, "kept": 3}, LONG_MATCH, ""),
         ([], {"gpus": 1}, make_play(), HAS_GPU.message),
         ([], {}, make_trial(needs_gpu=True), NO_GPU.message),
         ([make_run()], {"gpus": 1}, make_trial(), NO_GPU.message),

@@ -9,6 +9,7 @@ from managers.deciders.scheduling.gauntlet_parts import (
     parse_pending_chunks,
 )
 from managers.deciders.scheduling.gauntlet_splitter import GauntletSplitter
+from managers.deciders.scheduling.job_dispatcher import Dispatcher
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import (
     Cancel,
@@ -22,7 +23,7 @@ from managers.state.commands import (
 )
 from managers.state.records.jobs import JobStatus
 from managers.state.records.tasks import GauntletPartTask
-from tests.support.builders.cluster_state import GAME, OTHER_GAME, START, gauntlet_outcome, training
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, START, A, StateBuilder, gauntlet_outcome, training
 from tests.support.builders.settings import build_settings
 from tests.unit.managers.deciders.snapshots import (
     RENTAL_1,
@@ -204,3 +205,18 @@ def test_a_part_needs_a_trusted_node_with_a_spare_core_that_is_not_paid_for_anot
     )
     assert (len(decision.commands), len(decision.waits)) == (queued, wait_count)
     assert count_chunks_by_node(state, state.jobs.get("j0")) == {}
+
+
+@pytest.mark.parametrize(("cores", "gpus", "parts"), [(8, 0, 0), (4, 1, 1), (8, 1, 5), (32, 1, 8)])
+def test_the_idle_cores_of_a_machine_with_a_gpu_play_parts_of_its_own_gauntlet(cores, gpus, parts):
+    settings = build_settings()
+    scheduler = SelfplayScheduler(settings)
+    splitter = GauntletSplitter(settings, scheduler)
+    cluster = StateBuilder("a")
+    cluster.join(cores=cores, gpus=gpus)
+    cluster.start_job(gauntlet := cluster.add_candidate(A))
+    chunks = {gauntlet: ahead(*range(0, 320, 32))}
+    cluster.apply_decision(splitter.decide(cluster.state, cluster.now, chunks, {}))
+    cluster.apply_decision(Dispatcher(settings, scheduler).decide(cluster.state, cluster.now))
+    assert [job.kind for job in cluster.state.jobs.on("a")].count("part") == parts
+    assert not splitter.decide(cluster.state, cluster.now, chunks, {}).commands
