@@ -168,10 +168,9 @@ def _describe_promotion(learner: Learner) -> WeightedText:
     if reign.kind == "bundled":
         return "outcome", f"starting from the bundled net{elo}: {reign.reason}"
     champion = f"new champion {format_net_name(learner, reign.sha256)}{elo}"
-    if reign.reason.startswith(FORCED_PREFIX):
+    if reign.kind == "manual":
         return "outcome", f"{champion}, promoted without a gauntlet ({reign.reason.removeprefix(FORCED_PREFIX)})"
-    by_hand = "" if reign.kind == "gate" else ", promoted by hand"
-    return "outcome", f"{champion}{by_hand}: {reign.reason}"
+    return "outcome", f"{champion}: {reign.reason}"
 
 
 def _describe_rollback(learner: Learner) -> WeightedText:

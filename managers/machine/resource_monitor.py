@@ -42,7 +42,8 @@ class ResourceSnapshot:
     @property
     def pressure(self) -> Condition | None:
         """The lack of disk space or memory that keeps jobs from starting here, if any."""
-        return next((found for found in self.conditions if found.type is ConditionType.NODE_UNSCHEDULABLE), None)
+        matches = (condition for condition in self.conditions if condition.type is ConditionType.NODE_UNSCHEDULABLE)
+        return next(matches, None)
 
     @property
     def is_disk_low(self) -> bool:

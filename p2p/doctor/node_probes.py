@@ -101,7 +101,9 @@ def extract_status_facts(status: Mapping[str, object]) -> Mapping[str, object]:
     return {
         "gpus": {node: tuple(map(describe_gpu, gpus)) for node, gpus in devices.items() if gpus},
         "gpu_conditions": tuple(condition.message for condition in gpu_conditions),
-        "settings_conflicts": {found.message: join_clauses(found.detail, found.remedy) for found in conflicts},
+        "settings_conflicts": {
+            conflict.message: join_clauses(conflict.detail, conflict.remedy) for conflict in conflicts
+        },
     }
 
 

@@ -58,7 +58,7 @@ def analyze_machines(rows: Iterable[NodeRow], inputs: SlowdownInputs) -> Machine
     causes = {row.node_id: tuple(analyzer.find_causes(row)) for row in rows}
     rows = tuple(row.model_copy(update={"hardware": analyzer.describe_hardware(row)}) for row in rows)
 
-    hindered = {node for node, found in causes.items() if any(cause.type in HINDERING for cause in found)}
+    hindered = {node for node in causes if any(cause.type in HINDERING for cause in causes[node])}
     expected = expected_games_per_h(rows, analyzer.shares, hindered)
 
     analyzed = []

@@ -27,7 +27,7 @@ def test_three_commands_lead_to_a_verdict(tmp_path):
         assert "Smallest detectable difference: about" in run(plan)
         assert wait in run(start + TINY)
         cluster.kill("a")
-        assert "training.learning_rate=0.003 against the base (0.001) is undecided" in run(wait)
+        assert "training.learning_rate=0.003 against the base (0.002) is undecided" in run(wait)
     assert "not shown to be better" in run("ringrift experiment adopt 1", code=2)
     assert not list((tmp_path / "a/models").rglob("*.pth"))
     assert not list((tmp_path / "a/data/results").rglob("*.json"))

@@ -35,7 +35,7 @@ def test_an_admins_actions_are_outcomes_and_held_rollbacks_are_trouble():
     assert feed.lines[0].text.startswith("a ")
     assert feed.weights("initial settings from a: seed = 1") == ["step"]
     assert feed.weights("reviews them: too many") == ["trouble"]
-    for words in ("halted by ada: smoke", "changed by a: seed = 2", "on again", "resumed", "was added", "by hand"):
+    for words in ("halted by ada: smoke", "changed by a: seed = 2", "on again", "resumed", "was added", "without a"):
         assert feed.weights(words) == ["outcome"], words
 
 
