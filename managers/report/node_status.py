@@ -274,10 +274,9 @@ class _GameStatusBuilder:
 
     def build_game_status(self, game: str) -> status_records.GameStatus:
         inputs = self._inputs
-        eta = self._eta
         state = inputs.state
         learner = state.learner(game)
-        selfplay_metrics = [eta.job_progress_metrics(job) for job in state.jobs.active_for_game(game, "selfplay")]
+        selfplay_metrics = list(map(self._eta.job_progress_metrics, state.jobs.active_for_game(game, "selfplay")))
         signals = self._signals.compute_signals(state, game, inputs.now)
         data_totals = learner.total_data_without_nodes(inputs.withdrawn)
         unsaved_games = self._uncounted_games(game, data_totals.games, selfplay_metrics)
@@ -291,8 +290,8 @@ class _GameStatusBuilder:
         is_paused = game in inputs.settings.paused_games
         milestones: tuple[status_records.PredictedMilestone, ...] = ()
         if inputs.running and not is_paused:
-            milestones = predict_milestones(eta, game, missing_games, rate, held=not signals.should_train)
-        step = candidate_stage(eta, game, signals.new_games + unsaved_games, signals.games_wanted, self._progress)
+            milestones = predict_milestones(self._eta, game, missing_games, rate, held=not signals.should_train)
+        step = candidate_stage(self._eta, game, signals.new_games + unsaved_games, signals.games_wanted, self._progress)
         return status_records.GameStatus(
             game=game,
             phase="learning" if learner.has_learning_started else "bootstrap",
