@@ -4,6 +4,7 @@ import asyncio
 from contextlib import suppress
 from dataclasses import dataclass
 
+from managers.deciders.scheduling.job_resources import MATCH_KINDS, MATCH_THREADS_MAX
 from managers.jobs.memory_budget import gpu_selfplay_budget, job_memory_budget
 from managers.jobs.net_updater import initial_net_symlink, repoint_symlink
 from managers.jobs.spec_builder import (
@@ -61,13 +62,15 @@ class JobNodeContext:
         member = None if state is None else state.members.get(self.node)
         return () if member is None else member.hosts
 
-    async def prepare_launch_request(self, job: Job, cores: int, gpus: str = "", node_gpus: int = 1) -> LaunchRequest:
+    async def prepare_launch_request(self, job: Job, cores: int, gpus: str = "", node_gpus: int = 0) -> LaunchRequest:
         """Make the folders of a job and return its launch request. Raises StorageError if they cannot be made.
 
-        `gpus` names the job's GPUs. The node has `node_gpus`, whose selfplay divides its cores and memory.
+        `gpus` names the job's GPUs. The node has `node_gpus`, whose selfplay divides its cores and memory, and
+        leaves most cores idle for matches.
         """
         folder = self.folder
         settings = self.settings
+        node_cores = settings.node.cores or await asyncio.to_thread(usable_cores)
         devices = len(gpus.split(",")) if gpus else 0
         threads = self.thread_count(job, cores, devices)
         spec = build_job_spec(job, folder, cores=threads, seed=settings.seed, precision=settings.training.precision)
@@ -82,9 +85,8 @@ class JobNodeContext:
         if isinstance(spec, SelfplaySpec):
             options = shard_writing_options(self.live_settings, folder, job, is_guest=self.is_guest, on_gpu=devices > 0)
             if devices:  # it uses these threads only if it searches faster on them than on the GPU
-                node_cores = settings.node.cores or await asyncio.to_thread(usable_cores)
-                options["threads"] = max(1, node_cores // node_gpus)
-                memory = await asyncio.to_thread(gpu_selfplay_budget, node_gpus, settings)
+                options["threads"] = max(1, node_cores // max(devices, node_gpus))
+                memory = await asyncio.to_thread(gpu_selfplay_budget, max(devices, node_gpus), settings)
             spec = spec.model_copy(update={"memory_bytes_max": memory.planned_bytes, **options})
         if kind == "training" and not job.id.startswith(LOCAL_JOB_PREFIX):
             network = self.trusted_network
@@ -114,6 +116,7 @@ class JobNodeContext:
             cores=cores,
             gpu=gpus or None,
             memory_bytes_max=memory.bytes_max,
+            spare_cores=min(node_cores, MATCH_THREADS_MAX) if node_gpus and kind in MATCH_KINDS else 1,
         )
 
     def thread_count(self, job: Job, cores: int, devices: int) -> int:

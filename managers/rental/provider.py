@@ -14,7 +14,7 @@ from ringrift_core.errors import RingriftError
 
 COMPUTE_CAPABILITY_MIN = 7.5  # Turing: the CUDA 13 builds of PyTorch in constraints.txt have no code for older GPUs
 GPU_MEMORY_GB_MIN = 7.5  # an 8 GB model, of which the driver reserves a part; each process has its own CUDA context
-MEMORY_GB_PER_GPU = 8  # enough for the node and four CUDA processes (deciders/scheduling/job_resources.py)
+MEMORY_GB_PER_GPU = 8  # enough for the node, a CUDA process and several matches (deciders/scheduling/job_resources.py)
 MEMORY_GB_MIN = 2
 CORES_PER_GPU = 4  # to drive the GPU, write its games and run the node; providers grant a little less than they list
 LINK_MBIT_MIN = 100.0  # each way: PyTorch is installed in about five minutes, and a net is passed on in seconds

@@ -125,6 +125,7 @@ class LaunchRequest:
     cores: int = 1
     gpu: str | None = None  # visible devices in the format of CUDA_VISIBLE_DEVICES, or None for no GPU
     memory_bytes_max: int | None = None  # limit for all of the job's processes together
+    spare_cores: int = 1  # cores on which it may evaluate nets while other jobs leave them idle
 
     def __post_init__(self) -> None:
         if not JOB_NAME.fullmatch(self.name):

@@ -29,6 +29,7 @@ SERVICE_LINK = re.compile(r"(\w+?)_(SERVICE_HOST|(SERVICE_)?PORT(_\w+)?)")
 WHITESPACE = " \t\r\n\f\v\u00a0\ufeff"  # white space that files for shells and containers may leave around a value
 NO_HOME = Path("/nonexistent")  # the home folder of users without one
 LOCAL_CLUSTER_NODE = "RINGRIFT_LOCAL_CLUSTER_NODE"  # set by `up` for its nodes, which get no secrets of the machine
+SPARE_CORES = "RINGRIFT_JOB_SPARE_CORES"  # set by a node for its matches, not by users
 MOVE_PRECISION = "RINGRIFT_MOVE_PRECISION"
 DEFAULT_URL = "http://localhost:8770"
 URL_VARIABLES = ("RINGRIFT_P2P_URL", "P2P_ORCHESTRATOR_URL", "RINGRIFT_COORDINATOR_URL")  # in order of precedence
@@ -458,6 +459,11 @@ def provider_public_address(port: int) -> str | None:
 def onednn_isa_max() -> str:
     """The newest CPU instruction set that oneDNN may use, from either of its own variables; "" means any."""
     return os.environ.get("ONEDNN_MAX_CPU_ISA") or os.environ.get("DNNL_MAX_CPU_ISA") or ""
+
+
+def spare_core_count() -> int:
+    """The cores on which this process may evaluate nets while other jobs leave them idle; 1 outside such a job."""
+    return int(os.environ.get(SPARE_CORES, "1"))
 
 
 def disable_openmp_spinning() -> None:

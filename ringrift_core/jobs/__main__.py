@@ -13,7 +13,7 @@ from pathlib import Path
 
 import numba
 
-from ringrift_core.config.environment import disable_openmp_spinning
+from ringrift_core.config.environment import disable_openmp_spinning, spare_core_count
 from ringrift_core.errors import RingriftError
 from ringrift_core.fallback_reports import reporting_fallbacks
 from ringrift_core.jobs import spec as specs
@@ -21,7 +21,7 @@ from ringrift_core.jobs.runtime.lifecycle import ERROR_EXIT_CODE, OUT_OF_MEMORY_
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.torchrun import choose_process_count, is_torchrun_worker, run_local_ranks
 from ringrift_core.kernel_cache import KernelSet, can_cache, compile_progress, ensure_compiled, is_compiled
-from ringrift_core.system.cpu_priority import lower_priority
+from ringrift_core.system.cpu_priority import NICE, SPARE_NICE, lower_priority
 from ringrift_core.system.parent_process import exit_with_parent
 
 NET_FREE_MODELS = frozenset({"heuristic", "random"})  # models that are not nets
@@ -37,7 +37,7 @@ def main() -> int:
     signal.signal(signal.SIGTERM, control.request_stop)
     signal.signal(signal.SIGINT, control.request_stop)
     exit_with_parent(control.request_stop)
-    lower_priority()
+    lower_priority(SPARE_NICE if spare_core_count() > 1 else NICE)
     disable_openmp_spinning()
     numba.set_num_threads(1)
 

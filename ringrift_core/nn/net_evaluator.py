@@ -61,6 +61,7 @@ class NetEvaluator:
     may_compile: bool = False  # whether a job may measure if compiling is faster (autotune/compilation.py)
     traffic: EvaluationCounters = field(default_factory=EvaluationCounters)
     tuned_dtype: torch.dtype | None = None  # the fastest type, if measured; `dtype` may have to be more precise
+    threads: int = 1  # that divide a batch on a CPU
     computed_on: str = field(init=False, default="")  # device of the first evaluation: "cpu" or the UUID of a GPU
     _encoder: PositionEncoder = field(init=False)
     _gpu_backend: "gpu_net.GpuNet | None" = field(init=False, default=None)
@@ -76,7 +77,9 @@ class NetEvaluator:
             return
         self.net = deepcopy(self.net).to(self.device, self.float_type).freeze()
         use_own_kernels = self.float_type == torch.float32 and jit.COMPILED
-        self._cpu_net = CpuNet(self.net, int8=self.dtype == torch.int8) if use_own_kernels else None
+        self._cpu_net = (
+            CpuNet(self.net, int8=self.dtype == torch.int8, threads=self.threads) if use_own_kernels else None
+        )
 
     def _ensure_gpu_net(self) -> "gpu_net.GpuNet":
         if self._gpu_backend is None:

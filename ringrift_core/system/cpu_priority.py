@@ -10,6 +10,7 @@ import time
 from pathlib import Path
 
 NICE = 10  # jobs give way to everything else on the machine
+SPARE_NICE = 19  # jobs that use spare cores also give way to other jobs
 AUTOGROUP = Path("/proc/self/autogroup")
 RETRY_S = 0.1  # unprivileged users may change an autogroup only once per interval, across the whole machine
 ATTEMPTS = 30

@@ -31,13 +31,14 @@ JOB_S = 2400.0  # of selfplay whose net has changed meanwhile
 
 
 def month_state(machines: int, now: float = NOW) -> ClusterState:
-    """One team plays on each machine."""
+    """One job plays on each machine."""
     names, current = [f"gpu-{number:04d}" for number in range(machines)], digest(NETS_MAX)
 
     def job(number: int, ended_at: float | None) -> tuple[str, Job]:
         name, began = f"selfplay-{GAME}-{10**7 + number}", now - 60 if ended_at is None else ended_at - JOB_S
         return name, Job(
-            id=name, task=selfplay(model=current), priority=50, cores=CORES, attempts_max=3, fence=number, session=1,
+            id=name, task=selfplay(model=current), priority=50, cores=1, gpus=1, attempts_max=3, fence=number,
+            session=1,
             status=JobStatus.RUNNING if ended_at is None else JobStatus.CANCELLED, node=names[number % machines],
             queued_at=began, started_at=began, ended_at=ended_at, reason="another net is current" * bool(ended_at),
         )  # fmt: skip

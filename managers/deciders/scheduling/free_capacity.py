@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from managers.deciders.scheduling.ddp_groups import gpus_used_for_batch
 from managers.deciders.scheduling.job_resources import (
+    MATCH_THREADS_MAX,
     is_on_large_board,
     is_open_ended,
     is_preemptible,
@@ -115,6 +116,10 @@ class FreeCapacity:
     def available_gpus(self, job: Job) -> int:
         """The GPUs that a job could have here, if need be by preempting selfplay."""
         return self.free_gpus + sum(victim.gpus for victim in self._victims(job)) if self.gets_gpu(job) else 0
+
+    def match_speed(self) -> float:
+        """The cores that one more match would get. Beside GPUs, matches divide those that selfplay does not keep."""
+        return min(MATCH_THREADS_MAX, self.other_cores_max / (1 + self.other_cores)) if self.gpus else 1.0
 
     def is_playing_on_gpu(self, game: str) -> bool:
         """Whether a GPU here is playing selfplay of a game."""

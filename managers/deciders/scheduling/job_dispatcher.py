@@ -5,7 +5,7 @@ that it fits. A job that ran out of memory on one node goes to another one that 
 interrupted gauntlet or rating prefers the node that has its games.
 
 A GPU has one job at a time: selfplay, a run, a helper or a trial. A run takes a GPU that is playing its game if it can,
-because the samples are there. Matches run on cores.
+because the samples are there. Matches run on cores, and tests go where most are idle.
 
 Selfplay keeps a share of every node's cores, except against canaries, which are short, and against a training run while
 a gauntlet is running, since training starts only after new games. A job that finds no free core preempts the newest
@@ -43,7 +43,7 @@ from managers.deciders.scheduling.trial_scheduler import member_trial_slots
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, CommandPayload, RequeueJob
-from managers.state.records.jobs import Job, JobStatus
+from managers.state.records.jobs import JOURNALED_KINDS, Job, JobStatus
 from managers.state.records.tasks import CHILD_KINDS, GauntletPartTask, GauntletTask, is_child_task, required_nets
 from ringrift_core.config.rental_section import PROOF_MACHINES
 from ringrift_core.config.schema import Settings
@@ -413,12 +413,15 @@ class JobPlacer:
         trainers = find_dedicated_trainers(self._state, self._settings)
         too_small = {node for node, free in self._free.items() if free.member.cores < job.cores}
         journal_node = _preferred_journal_node(job)
-        is_demoting = other_game_rentals or with_gpu or unproven or trainers or too_small or journal_node
+        is_long_test = job.kind in JOURNALED_KINDS and self._state.working_gpus > 0
+        is_demoting = (
+            other_game_rentals or with_gpu or is_long_test or unproven or trainers or too_small or journal_node
+        )
         if not is_demoting and len(set(rank_counts.values())) <= 1:
             return ranked
 
         # Earlier entries of this sort key weigh more. Ties keep the selector's order.
-        def penalties(candidate: RankedNode) -> tuple[int, ...]:
+        def penalties(candidate: RankedNode) -> tuple[float, ...]:
             node = candidate.node
             ranks, local_ranks = rank_counts.get(node, (0, 0))
             suits_role = (node in trainers) == (job.kind == "training")  # runs prefer trainers; other jobs avoid them
@@ -426,6 +429,7 @@ class JobPlacer:
                 node not in with_gpu,
                 node not in unproven,
                 node != journal_node,
+                -self._free[node].match_speed() if is_long_test and node in self._free else 0,
                 node in other_game_rentals,
                 -ranks,
                 -local_ranks,

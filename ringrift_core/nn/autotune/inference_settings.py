@@ -11,7 +11,7 @@ import numba
 import numpy as np
 import torch
 
-from ringrift_core.config.environment import MOVE_PRECISION, copy_environment, read_variable
+from ringrift_core.config.environment import MOVE_PRECISION, copy_environment, read_variable, spare_core_count
 from ringrift_core.errors import StorageError
 from ringrift_core.game import GameBatch
 from ringrift_core.game.rules import jit
@@ -64,7 +64,7 @@ def supported_precisions(device: torch.device) -> dict[str, torch.dtype]:
 def benchmark_inference(net: Net, device: torch.device) -> TunedSettings:
     """Time each precision with growing batches, and return the smallest batch that is almost the fastest.
 
-    Processes that share a GPU keep it busy with small batches, too, and games in small batches end sooner.
+    Games in small batches end sooner.
     """
     batches = CPU_BATCHES if device.type == CPU else CUDA_BATCHES
     positions = random_positions(net, batches[-1])
@@ -150,7 +150,9 @@ def make_evaluator(net: Net, device: torch.device, *, deterministic: bool = Fals
     may_compile = device.type != CPU and not deterministic
     fastest = supported_precisions(device)[settings.precision]
     dtype = choose_safe_dtype(net, device, fastest)
-    return NetEvaluator(net, device, dtype, settings.batch, may_compile=may_compile, tuned_dtype=fastest)
+    return NetEvaluator(
+        net, device, dtype, settings.batch, may_compile=may_compile, tuned_dtype=fastest, threads=spare_core_count()
+    )
 
 
 def use_move_precision(evaluator: Evaluator) -> None:

@@ -12,11 +12,11 @@ from managers.audit import trust
 from managers.cluster.hardware_reports import OWN_VERSIONS
 from managers.cluster.heartbeat_table import NodeReport, ReportedRunningJob
 from managers.deciders.scheduling.free_capacity import ReportedCapacity
-from managers.deciders.scheduling.job_resources import job_memory_bytes, uses_net
+from managers.deciders.scheduling.job_resources import MATCH_KINDS, MATCH_THREADS_MAX, job_memory_bytes, uses_net
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.jobs.game_counts import report_interval_s
 from managers.jobs.progress_summary import JobProgress, ProgressMetrics
-from managers.machine.gpu_rates import core_position_s
+from managers.machine.gpu_rates import CORE_SEARCH, core_position_s
 from managers.state.cluster_state import CommandResult
 from managers.state.commands import (
     Complete,
@@ -55,7 +55,7 @@ if TYPE_CHECKING:
     from tests.sim.cluster.simulator import ClusterSim, SimProposer
 
 SHARD_S = 30.0  # between two shards of an own node
-PART_S = 120.0  # between two updates of a gauntlet's speed
+MATCH_STEP_S = 120.0  # between two updates of a match's speed
 PLENTY = 1000 * GB  # of memory
 
 
@@ -259,42 +259,48 @@ class FakeNode:
             self._later(attempt, seconds, lambda: self._done(attempt))
 
     def _play_matches(self, attempt: JobAttempt) -> Iterator[float]:
-        """A match on one core of a cluster with GPUs; yields the seconds that pass."""
+        """A match on the cores of a cluster with GPUs; yields the seconds that pass."""
         task = attempt.job.task
         work = Workload(task.game, self.sim.world.net_size(required_nets(task)[0]), MATCH_SEARCH)
         attempt.outcome = self._outcome(attempt.job)
 
-        def match_s(games: int, sims: int = NET_SIMS) -> float:
-            return games * work.positions_per_game(sims) * core_position_s(work.game, work.size)
+        def play(games: int, sims: int = NET_SIMS) -> Iterator[float]:
+            positions_left = games * work.positions_per_game(sims)
+            while positions_left > 0:
+                positions_per_s = self._match_speed(work, can_split=isinstance(task, GauntletTask))
+                yield min(MATCH_STEP_S, positions_left / positions_per_s)
+                positions_left -= MATCH_STEP_S * positions_per_s
 
         yield self.machines.start_s
         if isinstance(task, RatingTask):
             # A stranger's game has fewer simulations, and took about half the time in measurements.
             results = (attempt.outcome.vs_strangers, *attempt.outcome.baseline_strangers.values())
             stranger_games = sum(result.games for result in results if result)
-            yield match_s(attempt.outcome.games + stranger_games // 2)
+            yield from play(attempt.outcome.games + stranger_games // 2)
             return
         if isinstance(task, CanaryTask):
-            yield match_s(task.games * len(task.opponents))
+            yield from play(task.games * len(task.opponents))
             return
         if task.champion is not None:
-            yield match_s(task.form.qualify_games, task.form.sims)
+            yield from play(task.form.qualify_games, task.form.sims)
             self._qualified(attempt)
         games = sum(matchup.games for matchup in attempt.outcome.rows)
-        left_s = match_s(games, task.form.sims)
-        while left_s > 0:
-            speed = 1 + self._count_part_cores()
-            yield min(PART_S, left_s / speed)
-            left_s -= PART_S * speed
+        yield from play(games, task.form.sims)
 
-    def _count_part_cores(self) -> float:
-        """The idle cores of this node that would play parts of each of its gauntlets; other nodes' are left out."""
+    def _match_speed(self, work: Workload, *, can_split: bool) -> float:
+        """Positions per second. The matches beside a GPU divide the cores that selfplay does not keep.
+
+        Threads speed up only the net, and the parts of a gauntlet also the search. Other nodes' parts are left out.
+        """
+        position_s = core_position_s(work.game, work.size)
         member = self.sim.state.members.get(self.name)
         if member is None or not self.gpus:
-            return 0.0
-        kinds = [attempt.job.kind for attempt in self.running.values() if not attempt.job.gpus]
-        idle_cores = self.cores - SelfplayScheduler(self.sim.settings).reserved_cores(member) - len(kinds)
-        return min(self.sim.settings.evaluation.split_max, max(0, idle_cores) / kinds.count("gauntlet"))
+            return 1 / position_s
+        spare_cores = self.cores - SelfplayScheduler(self.sim.settings).reserved_cores(member)
+        matches = sum(attempt.job.kind in MATCH_KINDS for attempt in self.running.values())
+        cores = min(MATCH_THREADS_MAX, max(1.0, spare_cores / matches))
+        serial_s = 0.0 if can_split else CORE_SEARCH.value
+        return 1 / (serial_s + (position_s - serial_s) / cores)
 
     def _advance(self, attempt: JobAttempt, phases: Iterator[float]) -> None:
         if (seconds := next(phases, None)) is None:

@@ -1,4 +1,4 @@
-"""Which code runs for a spec file, and whether it yields the GPU to training."""
+"""Which code runs for a spec file, and at which priority."""
 
 import json
 import signal
@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from ringrift_core.config.environment import SPARE_CORES
 from ringrift_core.jobs import __main__ as job_main
 from ringrift_core.jobs import (
     canary,
@@ -21,6 +22,7 @@ from ringrift_core.jobs import (
 from ringrift_core.jobs.ddp import helper, host
 from ringrift_core.jobs.runtime.lifecycle import JobControl
 from ringrift_core.kernel_cache import KernelSet
+from ringrift_core.system.cpu_priority import NICE
 
 COMMON = {"game": "hex8_2p", "seed": 1, "out": "out"}
 SELFPLAY = {**COMMON, "model": "heuristic"}
@@ -53,7 +55,7 @@ RUNNERS = {
 @pytest.fixture
 def start_job(tmp_path, monkeypatch):
     """Calls `main` without changing this process. Returns the name of the runner and what surrounded it."""
-    job = SimpleNamespace(handlers={}, kernels=None, has_low_priority=False)
+    job = SimpleNamespace(handlers={}, kernels=None)
 
     def replace_runner(name, module):
         def run(*arguments):
@@ -79,7 +81,7 @@ def start_job(tmp_path, monkeypatch):
     signals = SimpleNamespace(SIGTERM=signal.SIGTERM, SIGINT=signal.SIGINT, signal=job.handlers.__setitem__)
     monkeypatch.setattr(job_main, "signal", signals)
     monkeypatch.setattr(job_main, "exit_with_parent", lambda handler: job.handlers.update(orphaned=handler))
-    monkeypatch.setattr(job_main, "lower_priority", lambda: setattr(job, "has_low_priority", True))
+    monkeypatch.setattr(job_main, "lower_priority", lambda nice: setattr(job, "nice", nice))
     monkeypatch.setattr(job_main, "ensure_compiled", ensure_compiled)
     monkeypatch.setattr(job_main, "can_cache", lambda: False)
     return start
@@ -104,13 +106,18 @@ def start_job(tmp_path, monkeypatch):
 def test_each_kind_of_spec_reaches_its_runner(start_job, fields, runner):
     job = start_job(fields)
     assert (job.runner, type(job.stopped)) == (runner, JobControl)
-    assert job.has_low_priority
+    assert job.nice == NICE
 
 
 @pytest.mark.parametrize(("fields", "runner"), [(HOST, "run_training"), (HELPER, "run_ddp_helper_rank")])
 def test_a_rank_trains_instead_of_supervising(start_job, monkeypatch, fields, runner):
     monkeypatch.setenv("TORCHELASTIC_RUN_ID", "1")
     assert start_job(fields).runner == runner
+
+
+def test_a_match_on_spare_cores_gives_way_to_other_jobs(start_job, monkeypatch):
+    monkeypatch.setenv(SPARE_CORES, "4")
+    assert start_job(RATING).nice > NICE
 
 
 def test_several_processes_are_started_through_torchrun(start_job):

@@ -178,11 +178,11 @@ async def test_a_node_that_cannot_help_a_run_says_why(tmp_path, machines, engine
 
 @threadless
 async def test_a_killed_canary_on_a_core_is_requeued_after_the_backoff(tmp_path):
-    async with running_node(tmp_path, jobs={"backoff_seconds": 20}) as node:
+    async with running_node(tmp_path, jobs={"backoff_seconds": 20}, node={"cores": 4}) as node:
         node.manager.gpus.devices = lambda: (Gpu(0, "RTX", "GPU-a"),)
         node.cluster.force_promote(A)
         name = await node.assign(canary(A))
-        assert node.manager.running[name].gpus == ()
+        assert (node.manager.running[name].gpus, node.child.order.spare_cores) == ((), 4)
         node.child.end(ExitCause.KILLED, "killed")
         await asyncio.sleep(19)
         assert node.job(name).status == "running"

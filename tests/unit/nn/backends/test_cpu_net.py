@@ -40,6 +40,17 @@ def test_larger_nets_and_all_kinds_of_decisions():
     assert_same(random_net("hexagonal_2p"), games_as_positions([hex_line_game()]))
 
 
+@pytest.mark.parametrize("int8", [False, True])
+def test_threads_do_not_change_the_results(int8):
+    net = random_net("square8_2p").freeze()
+    lines = games_as_positions(line_games())  # their decisions have several cells
+    inputs = encoded(joined(joined(lines, random_positions("square8_2p", 2 * LANES, 30)), lines))
+    with torch.inference_mode():
+        alone, threaded = (CpuNet(net, int8=int8, threads=threads)(inputs) for threads in (1, 3))
+    assert torch.equal(alone.logits, threaded.logits)
+    assert torch.equal(alone.win, threaded.win)
+
+
 @pytest.mark.parametrize("dtype", [torch.float32, torch.int8])
 @pytest.mark.parametrize("broken", ["first.weight", "first.bias", "second.bias", "pool.weight"])
 def test_a_broken_net_is_not_hidden(dtype, broken):
