@@ -23,7 +23,7 @@ from p2p.membership.join.guest_tokens import redeem_join_token
 from p2p.membership.repair.stored_state import read_stopped_node_state
 from tests.sim.cluster.night_figures import Figure
 from tests.soak.programs import replaying_node
-from tests.soak.programs.replaying_node import GO, RECORDED, REPLAY, WRITTEN
+from tests.soak.programs.replaying_node import GO, RECORDED, REPLAY, WRITTEN, read_written
 from tests.support.nodes.process_cluster import COMPUTES, SETTINGS, ProcessCluster
 
 GAME = "square8_2p"
@@ -82,33 +82,34 @@ def add_guests(cluster: ProcessCluster) -> None:
     cluster.until(lambda _: any((cluster.folder / RECORDED).glob("*.json")))
 
 
-def read_written(folder: Path) -> tuple[int, int]:
-    """Return the games and the samples that the jobs have written."""
-    shards = [tuple(map(int, line.split())) for line in (folder / WRITTEN).read_text().splitlines()]
-    return sum(games for games, _ in shards), sum(samples for _, samples in shards)
-
-
 def play(cluster: ProcessCluster, seconds: float) -> list[Figure]:
     """Let the jobs write, wait for the last counts, and return the figures that need running nodes."""
     meter = NodeCpuMeter(cluster)
     cpu_before = meter.read()
     began = monotonic()
+    (cluster.folder / WRITTEN).touch()
     (cluster.folder / GO).touch()
+    audited_at = set[float | None]()
     while monotonic() < began + seconds:
         sleep(2)
         meter.read()
+        duties = cluster.request(OWNER).get("duties", ())
+        audited_at |= {duty["last_success_at"] for duty in duties if duty["name"] == "verification"}
     (cluster.folder / GO).unlink()
     cpu_s = meter.read() - cpu_before
     elapsed_s = monotonic() - began
 
     sleep(LATE_S)
-    games, samples = read_written(cluster.folder)
+    shards = read_written(cluster.folder)
+    games = sum(games for _, games, _ in shards)
+    samples = sum(samples for _, _, samples in shards)
     (status,) = (game for game in cluster.request(OWNER)["games"] if game["game"] == GAME)
     unverified = [advice for advice in cluster.request(OWNER, "GET", "/advice")["advice"] if "verif" in advice["why"]]
     return [
-        Figure("samples per second and guest, with the pauses for runs", samples / elapsed_s / 2),
+        Figure("samples per second and guest", samples / elapsed_s / 2),
         Figure("games written", games, least=1),
         Figure("games that do not count", games - status["games"], least=0, most=0),
+        Figure("audits that compared games", len(audited_at - {None}), least=seconds // RUN_INTERVAL_S),
         Figure("problems of verification", len(unverified), most=0),
         *(Figure(f"{name}: cores besides its jobs", cpu_s[name] / elapsed_s, most=CORES_MAX) for name in cpu_s),
     ]

@@ -63,7 +63,8 @@ class SyntheticNode:
         digest = hashlib.sha256(str(self.written).encode()).hexdigest()
         at = START + self.written * SHARD_S
         players = (ShardPlayer("net", "1" * 64),)
-        header = ShardHeader(ConfigKey.parse(self.game), True, players, {}, 1, "a", datetime.fromtimestamp(at, UTC))
+        key = ConfigKey.parse(self.game)
+        header = ShardHeader(key, key.players == 2, players, {}, 1, "a", datetime.fromtimestamp(at, UTC))
         samples = MERGED_SAMPLES_MAX
         counts = ShardCounts(samples // 40, 2 * samples, samples, samples)
         manifest = ShardManifest(BlobRef(digest, 1, digest), header, RULES_DIGEST, counts)

@@ -1,7 +1,8 @@
 """A node whose selfplay jobs replay recorded games as fast as a GPU plays: `python -m ... OPTIONS`, as `python -m p2p`.
 
 The first job records the games, in the folder that RINGRIFT_REPLAY names. Jobs write them again and again while the
-file GO exists there, and log each shard's games in WRITTEN. The node queues no matches, which would only take cores.
+file GO exists there, and log each shard in WRITTEN. A job makes up for the time that a run took from its node.
+The node queues no matches, which would only take cores.
 """
 
 import fcntl
@@ -20,11 +21,18 @@ from managers.deciders.learning.rating_scheduler import RatingScheduler
 from managers.deciders.learning.shadow_tournament import ShadowTournament
 from managers.jobs.spec_builder import GPU_PACK_S
 from managers.machine.gpu_rates import SELFPLAY
+from ringrift_core.storage import stat_if_exists
 
 JOB = (sys.executable, "-m", "tests.soak.programs.replaying_node", "job")
 REPLAY = "RINGRIFT_REPLAY"
 GO, RECORDED, WRITTEN = "go", "recorded", "written.txt"
 RECORDED_GAMES = 64
+
+
+def read_written(folder: Path) -> list[tuple[str, int, int]]:
+    """Return the folder, the games and the samples of each shard that a job has written."""
+    lines = (line.split(" ", 2) for line in (folder / WRITTEN).read_text().splitlines())
+    return [(out, int(games), int(samples)) for games, samples, out in lines]
 
 
 def replay_selfplay(spec, emit: Callable[[dict], None], stopped: Callable[[], bool]) -> None:
@@ -51,24 +59,22 @@ def replay_selfplay(spec, emit: Callable[[dict], None], stopped: Callable[[], bo
     header = replace(recorded.manifest.header, evaluations=repeats * recorded.manifest.header.evaluations)
 
     shards = 0
-    due_samples = 0.0
     packed_at = time.monotonic()
     while not stopped():
         time.sleep(0.5)
         emit({"event": "progress", "games": shards * counts.games, "samples": shards * counts.samples})
         now = time.monotonic()
-        if not (folder / GO).exists():
-            packed_at = now
-        if now - packed_at < GPU_PACK_S:
+        if now - packed_at < GPU_PACK_S or not (go := stat_if_exists(folder / GO)):
             continue
-        due_samples += (now - packed_at) * SELFPLAY.value
+        written_samples = sum(samples for out, _, samples in read_written(folder) if out == str(spec.out))
+        due_samples = (time.time() - go.st_mtime) * SELFPLAY.value - written_samples
         packed_at = now
         while due_samples >= counts.samples:
             renumbered = replace(columns, numbers=columns.numbers + secrets.randbits(30))
             dated = replace(header, created_at=datetime.now(UTC))
             path = write_shard_columns(spec.out, renumbered, dated, (), (0,) * counts.games, FASTEST_LEVEL)
             with (folder / WRITTEN).open("a") as log:
-                print(counts.games, counts.samples, file=log)
+                print(counts.games, counts.samples, spec.out, file=log)
             emit({"event": "shard", "name": path.name, **asdict(counts)})
             due_samples -= counts.samples
             shards += 1
