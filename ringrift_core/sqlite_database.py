@@ -5,7 +5,6 @@ Every call opens the file, so no connection is kept between calls and forking is
 """
 
 import os
-import secrets
 import sqlite3
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, closing, contextmanager, suppress
@@ -14,7 +13,7 @@ from pathlib import Path
 from urllib.parse import quote
 
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import TEMP_PREFIX, exists, make_folder
+from ringrift_core.storage import exists, make_folder, temporary_path
 
 BUSY_TIMEOUT_S = 30.0  # how long a writer waits for another one, which may copy a large net under the lock for seconds
 ADVICE = {
@@ -126,7 +125,7 @@ class SqliteDatabase:
                 f"{self.path} is missing, but its -wal file exists; restore the database, or move the -wal and "
                 "-shm files elsewhere too"
             )
-        temporary = self.path.with_name(f"{TEMP_PREFIX}{self.path.name}-{secrets.token_hex(4)}")
+        temporary = temporary_path(self.path)
         try:
             with self._translate_errors():
                 with closing(connect(temporary)) as connection:

@@ -9,7 +9,8 @@ import fcntl
 import os
 import secrets
 import shutil
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from ringrift_core.errors import StorageError
@@ -50,6 +51,20 @@ def is_disk_error(error: BaseException | None) -> bool:
     return error is not None and (isinstance(error, UnreadableError) or is_disk_error(error.__cause__))
 
 
+@contextmanager
+def translate_write_errors(path: Path) -> Iterator[None]:
+    """Turn an OSError of the block into a StorageError that names `path` and says what to do."""
+    try:
+        yield
+    except OSError as error:
+        raise _build_write_error(path, error) from error
+
+
+def temporary_path(path: Path) -> Path:
+    """Return a new name in the same folder, under which a file is written before it becomes `path`."""
+    return path.with_name(f"{TEMP_PREFIX}{path.name}-{secrets.token_hex(4)}")
+
+
 def fsync_file(handle: int) -> None:
     """Wait until a file, or the list of files in a folder, is on the disk; OSError when the disk fails.
 
@@ -68,26 +83,22 @@ def fsync_file(handle: int) -> None:
 
 def make_folder(folder: Path) -> None:
     """Make a folder and those above it; StorageError where that is not possible."""
-    try:
+    with translate_write_errors(folder):
         folder.mkdir(parents=True, exist_ok=True)
-    except OSError as error:
-        raise _build_write_error(folder, error) from error
 
 
 def make_writable_folder(folder: Path) -> None:
     """Make a folder and test that files can be created in it, so that a StorageError comes before long work."""
     make_folder(folder)
-    probe = folder / f"{TEMP_PREFIX}probe-{secrets.token_hex(4)}"
-    try:
+    probe = temporary_path(folder / "probe")
+    with translate_write_errors(folder):
         probe.touch(exist_ok=False)
         probe.unlink()
-    except OSError as error:
-        raise _build_write_error(folder, error) from error
 
 
 def write_atomic(path: Path, content: bytes) -> None:
     """Write a file atomically: under its own name it exists completely or not at all."""
-    temporary = path.with_name(f"{TEMP_PREFIX}{path.name}-{secrets.token_hex(4)}")
+    temporary = temporary_path(path)
     try:
         with temporary.open("xb") as file:
             for start in range(0, max(1, len(content)), FLUSHED_BYTES):
@@ -103,18 +114,16 @@ def write_atomic(path: Path, content: bytes) -> None:
 
 def move_atomic(source: Path, path: Path) -> None:
     """Move a finished file to its final name on the same file system, atomically and durably."""
-    try:
+    with translate_write_errors(path):
         with source.open("rb") as file:
             fsync_file(file.fileno())
         source.replace(path)
-    except OSError as error:
-        raise _build_write_error(path, error) from error
     fsync_folder(path.parent)
 
 
 def copy_atomic(source: Path, path: Path) -> bool:
     """Copy a file atomically; False if the source is missing. Call `fsync_folder` after all copies into a folder."""
-    temporary = path.with_name(f"{TEMP_PREFIX}{path.name}-{secrets.token_hex(4)}")
+    temporary = temporary_path(path)
     try:
         with source.open("rb") as content, temporary.open("xb") as file:
             shutil.copyfileobj(content, file, COPY_BYTES)
@@ -137,14 +146,12 @@ def copy_atomic(source: Path, path: Path) -> bool:
 
 def fsync_folder(folder: Path) -> None:
     """Write a folder's entries to the disk, so that new and renamed files survive a power cut."""
-    try:
+    with translate_write_errors(folder):
         handle = os.open(folder, os.O_RDONLY)
         try:
             fsync_file(handle)
         finally:
             os.close(handle)
-    except OSError as error:
-        raise _build_write_error(folder, error) from error
 
 
 def remove_temporary_files(folder: Path) -> None:

@@ -15,7 +15,7 @@ from managers.state.records.learners import SelfplayCount
 from managers.state.records.tokens import GUEST_NAME
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.shard_manifest import STEM
-from ringrift_core.storage import exists, make_folder, write_atomic
+from ringrift_core.storage import exists, make_folder, translate_write_errors, write_atomic
 
 SHARDS_MAX = 200_000  # how many of the latest shards are remembered; each takes a line of 100 bytes
 LINE_FIELDS = 7  # game, stem and guest, then the guest's games, samples, evaluations and time of its newest game
@@ -91,11 +91,8 @@ class GuestShardLog:
 
         line = f"{game} {stem} {guest} {count.games} {count.rows} {count.evaluations} {count.newest_at:.0f}\n"
         make_folder(self._path.parent)
-        try:
-            with self._path.open("a", encoding="ascii") as file:
-                file.write(line)
-        except OSError as error:
-            raise StorageError(f"{self._path}: cannot be written: {error.strerror}") from error
+        with translate_write_errors(self._path), self._path.open("a", encoding="ascii") as file:
+            file.write(line)
         self._apply_line(line)
 
     def _load(self) -> None:

@@ -8,7 +8,7 @@ import re
 from collections.abc import Sequence
 from pathlib import Path
 
-from ringrift_core.system.cgroups import FS_ROOT
+from ringrift_core.system.cgroups import FS_ROOT, read_kernel_file
 
 VERSION = re.compile(r"^NVRM version:.*?\s(\d{3,}(?:\.\d+)+)\s", re.MULTILINE)
 MINOR = re.compile(r"^Device Minor:\s*(\d+)", re.MULTILINE)
@@ -68,7 +68,7 @@ def explain_cuda_failure(root: Path = FS_ROOT) -> str:
     library = driver_library_version(root)
     if loaded_version and library and loaded_version != library:  # this process loaded the library before the upgrade
         return explain_version_mismatch(library, root)
-    if (root / "dev" / MEMORY).exists() or RESTRICTED.search(_read_text(root / "proc/self/status")) is None:
+    if (root / "dev" / MEMORY).exists() or RESTRICTED.search(read_kernel_file(root / "proc/self/status")) is None:
         return ""
     minors = gpu_minor_numbers(root)
     return _missing_devices_text(minors) if minors else ""
@@ -76,7 +76,7 @@ def explain_cuda_failure(root: Path = FS_ROOT) -> str:
 
 def loaded_driver_version(root: Path = FS_ROOT) -> str:
     """Return the version of the driver in the kernel, or "" if none is loaded."""
-    match = VERSION.search(_read_text(root / "proc/driver/nvidia/version"))
+    match = VERSION.search(read_kernel_file(root / "proc/driver/nvidia/version"))
     return "" if match is None else match[1]
 
 
@@ -90,7 +90,7 @@ def driver_library_version(root: Path = FS_ROOT) -> str:
 
 def gpu_minor_numbers(root: Path = FS_ROOT) -> tuple[int, ...]:
     """Return the minor numbers of the GPUs that the loaded driver knows."""
-    texts = [_read_text(path) for path in (root / "proc/driver/nvidia/gpus").glob("*/information")]
+    texts = [read_kernel_file(path) for path in (root / "proc/driver/nvidia/gpus").glob("*/information")]
     matches = (MINOR.search(text) for text in texts)
     return tuple(sorted(int(match[1]) for match in matches if match is not None))
 
@@ -100,8 +100,8 @@ def count_driverless_gpus(root: Path = FS_ROOT) -> int:
     if (root / "proc/driver/nvidia/version").exists():
         return 0
     return sum(
-        _read_text(path / "vendor").strip() == NVIDIA
-        and _read_text(path / "class").startswith(DISPLAY)
+        read_kernel_file(path / "vendor").strip() == NVIDIA
+        and read_kernel_file(path / "class").startswith(DISPLAY)
         and (path / "driver").resolve().name != PASSTHROUGH_DRIVER
         for path in (root / "sys/bus/pci/devices").glob("*")
     )
@@ -131,10 +131,3 @@ def _format_gpu_count(count: int) -> str:
 
 def _is_container(root: Path) -> bool:
     return any((root / name).exists() for name in CONTAINERS)
-
-
-def _read_text(path: Path) -> str:
-    try:
-        return path.read_text(encoding="utf-8", errors="replace")
-    except OSError:
-        return ""

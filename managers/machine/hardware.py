@@ -5,7 +5,7 @@ import re
 from dataclasses import dataclass
 from pathlib import Path
 
-from ringrift_core.system.cgroups import FS_ROOT
+from ringrift_core.system.cgroups import FS_ROOT, read_kernel_file
 from ringrift_core.system.resources import machine_cores
 
 BOOT_ID = "proc/sys/kernel/random/boot_id"
@@ -25,18 +25,11 @@ class CpuAndBootInfo:
 
 def read_cpu_and_boot_id(root: Path = FS_ROOT) -> CpuAndBootInfo:
     """Read the processor model, the number of cores and the boot id of this machine."""
-    match = MODEL.search(_read_text(root / PROCESSORS))
+    match = MODEL.search(read_kernel_file(root / PROCESSORS))
     model = platform.machine() if match is None else NOISE.sub(" ", match[1])
     return CpuAndBootInfo(" ".join(model.split()), machine_cores(), read_boot_id(root))
 
 
 def read_boot_id(root: Path = FS_ROOT) -> str:
     """Read the id that changes with every boot. Return "" if the system has none."""
-    return _read_text(root / BOOT_ID).strip()
-
-
-def _read_text(path: Path) -> str:
-    try:
-        return path.read_text(encoding="utf-8")
-    except OSError, UnicodeError:
-        return ""
+    return read_kernel_file(root / BOOT_ID).strip()

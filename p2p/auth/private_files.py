@@ -8,13 +8,12 @@ All functions access the disk: do not call them on the event loop's thread.
 
 import logging
 import os
-import secrets
 import stat
 from contextlib import suppress
 from pathlib import Path
 
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import ADVICE, TEMP_PREFIX, fsync_file, fsync_folder
+from ringrift_core.storage import ADVICE, fsync_file, fsync_folder, temporary_path
 
 OTHERS = 0o077  # the permission bits of the group and of all other users
 EXPOSED_ADVICE = "create a new one, or run chmod 600 on it if nobody has read it; mount a secret with mode 0440"
@@ -92,7 +91,7 @@ def create_private_file(path: Path, content: bytes) -> bool:
     Returns False if the file already exists. Raises StorageError if it cannot be written, which includes file systems
     without hard links; these have no file owners either.
     """
-    temporary = path.with_name(f"{TEMP_PREFIX}{path.name}-{secrets.token_hex(4)}")
+    temporary = temporary_path(path)
     try:
         try:
             handle = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
@@ -143,7 +142,7 @@ def make_private_folder(folder: Path) -> None:
 
 def explain_no_private_files(folder: Path) -> str:
     """Return why the disk of a folder cannot keep files private, or "" if it can, or if that cannot be tested."""
-    probe = folder / f"{TEMP_PREFIX}private-{secrets.token_hex(4)}"
+    probe = temporary_path(folder / "private")
     try:
         probe.mkdir(mode=0o700)
         status = probe.stat()

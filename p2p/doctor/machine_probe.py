@@ -3,7 +3,6 @@
 import ctypes
 import os
 import resource
-import secrets
 import shutil
 import sys
 from collections.abc import Callable
@@ -27,7 +26,7 @@ from p2p.doctor.facts import (
     MemoryFacts,
     OpenFileLimitFacts,
 )
-from ringrift_core.storage import ADVICE, TEMP_PREFIX, fsync_file
+from ringrift_core.storage import ADVICE, fsync_file, temporary_path
 from ringrift_core.system.cgroups import FS_ROOT
 from ringrift_core.system.resources import usable_memory
 from ringrift_core.units import GB
@@ -72,7 +71,7 @@ def probe_disk(folder: Path, floor_gb: float, clock: Callable[[], float] = perf_
 
 def measure_fsync_ms(folder: Path, clock: Callable[[], float]) -> float:
     """Measure how long a durable write of a small file takes."""
-    path = folder / f"{TEMP_PREFIX}doctor-{secrets.token_hex(4)}"
+    path = temporary_path(folder / "doctor")
     try:
         handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
         try:

@@ -20,7 +20,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.records.result_files import FrozenRecordBase, GameName
 from ringrift_core.records.seat_info import GameKind, SeatInfo
-from ringrift_core.storage import TEMP_PREFIX, make_folder, read_bounded
+from ringrift_core.storage import TEMP_PREFIX, make_folder, read_bounded, translate_write_errors
 
 SUFFIX = ".json.gz"
 PACKED_BYTES_MAX = 1 << 24
@@ -89,12 +89,10 @@ def write_game(path: Path, fields: Mapping[str, object]) -> None:
     """Write a game, whole or not at all; `fields` has the fields of GameFile. StorageError when the disk fails."""
     make_folder(path.parent)
     temporary = path.with_name(f"{TEMP_PREFIX}{path.stem}")  # without the suffix, so that no reader takes it for a game
-    try:
+    with translate_write_errors(path):
         content = msgspec.json.encode(fields)
         temporary.write_bytes(gzip.compress(content, compresslevel=3, mtime=0))
         temporary.replace(path)
-    except OSError as error:
-        raise StorageError(f"{path}: cannot be written ({error.strerror})") from error
 
 
 def read_game(path: Path) -> GameFile:

@@ -8,21 +8,23 @@ backup without being copied. The caller decides which version is installed.
 import hashlib
 import os
 import secrets
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.original_data import is_original_net
 from ringrift_core.storage import (
-    ADVICE,
     TEMP_PREFIX,
     exists,
     fsync_folder,
+    list_folder,
     make_folder,
     move_atomic,
     read_bounded,
+    temporary_path,
+    translate_write_errors,
     write_atomic,
 )
 
@@ -95,11 +97,11 @@ class ModelFiles:
         make_folder(self.backups)
         self._back_up_old_service_net(backup)
 
-        temporary = self.backups / f"{TEMP_PREFIX}{backup.name}-{secrets.token_hex(4)}"
+        temporary = temporary_path(backup)
         if canonical.is_symlink() or not _try_hard_link(canonical, temporary):
             write_verified(backup, read_bounded(canonical, SIZE_MAX))
             return
-        with _wrap_write_errors(backup):
+        with translate_write_errors(backup):
             temporary.replace(backup)
             # After an interrupted call both names may link to one file, and then the rename does nothing.
             temporary.unlink(missing_ok=True)
@@ -111,8 +113,8 @@ class ModelFiles:
         if self.is_link_valid(key):
             return
         self._back_up_old_service_net(self.best_symlink_path(key))
-        temporary = self.root / f"{TEMP_PREFIX}{self.best_symlink_path(key).name}-{secrets.token_hex(4)}"
-        with _wrap_write_errors(self.best_symlink_path(key)):
+        temporary = temporary_path(self.best_symlink_path(key))
+        with translate_write_errors(self.best_symlink_path(key)):
             os.symlink(target, temporary)
             temporary.replace(self.best_symlink_path(key))
         fsync_folder(self.root)
@@ -124,16 +126,16 @@ class ModelFiles:
 
     def list_blobs(self) -> tuple[Path, ...]:
         """All files in the folder of versions, without leftovers."""
-        return tuple(path for path in _list_folder(self.versions) if not path.name.startswith(TEMP_PREFIX))
+        return tuple(path for path in list_folder(self.versions) if not path.name.startswith(TEMP_PREFIX))
 
     def list_temp_files(self) -> tuple[Path, ...]:
         """Temporary files of killed writers."""
         folders = (self.root, self.versions, self.backups)
-        return tuple(path for folder in folders for path in _list_folder(folder) if path.name.startswith(TEMP_PREFIX))
+        return tuple(path for folder in folders for path in list_folder(folder) if path.name.startswith(TEMP_PREFIX))
 
     def remove_leftover(self, path: Path) -> None:
         """Delete a leftover, if it still exists."""
-        with _wrap_write_errors(path):
+        with translate_write_errors(path):
             path.unlink(missing_ok=True)
 
 
@@ -161,7 +163,7 @@ def write_verified(path: Path, content: bytes, before: Callable[[], None] = lamb
         is_intact = file_content_equals(staged, content)
         if is_intact:
             before()
-            with _wrap_write_errors(path):
+            with translate_write_errors(path):
                 staged.replace(path)
     finally:
         with suppress(OSError):
@@ -186,21 +188,3 @@ def file_content_equals(path: Path, content: bytes) -> bool:
         return path.stat().st_size == len(content) and read_bounded(path, len(content)) == content
     except FileNotFoundError:
         return False
-
-
-@contextmanager
-def _wrap_write_errors(path: Path) -> Iterator[None]:
-    try:
-        yield
-    except OSError as error:
-        advice = ADVICE.get(error.errno or 0, "check the disk")
-        raise StorageError(f"{path}: cannot be written ({error.strerror}); {advice}") from error
-
-
-def _list_folder(folder: Path) -> list[Path]:
-    try:
-        return sorted(folder.iterdir())
-    except FileNotFoundError:
-        return []
-    except OSError as error:
-        raise StorageError(f"{folder}: cannot be listed: {error.strerror}") from error

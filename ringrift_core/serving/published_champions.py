@@ -16,7 +16,7 @@ from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.play.schemas import PlayerRating
 from ringrift_core.serving.web_game.difficulty_ladder import may_replace_bundled_net
-from ringrift_core.storage import fsync_folder, make_folder, read_bounded, write_atomic
+from ringrift_core.storage import fsync_folder, make_folder, read_bounded, translate_write_errors, write_atomic
 
 MANIFEST = "champions.json"
 MODEL_CARD = "README.md"  # the name under which model hubs show it
@@ -84,7 +84,7 @@ def write_published_folder(folder: Path, manifest: ChampionManifest, nets: Mappi
     Raises StorageError if that fails, or if the folder is in use for something else.
     """
     make_folder(folder)
-    try:
+    with translate_write_errors(folder):
         # Hidden files are allowed, so that the folder can be a clone of a model hub's repository.
         old_names = {path.name for path in folder.iterdir() if not path.name.startswith(".")}
         if MANIFEST not in old_names and not all(map(NET_FILE.fullmatch, old_names)):
@@ -100,8 +100,6 @@ def write_published_folder(folder: Path, manifest: ChampionManifest, nets: Mappi
         fsync_folder(folder)
         for name in filter(NET_FILE.fullmatch, old_names - files.keys()):
             (folder / name).unlink()
-    except OSError as error:
-        raise StorageError(f"{folder}: cannot be written: {error.strerror}") from error
 
 
 def describe_rating(rating: PlayerRating) -> str:

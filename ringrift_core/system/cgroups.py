@@ -58,7 +58,7 @@ class CgroupStats:
 def read_cgroups(root: Path = FS_ROOT) -> list[CgroupStats]:
     """The group of this process and all groups above it, in each hierarchy; empty on systems without groups."""
     root_prefix = "" if root == FS_ROOT else str(root)
-    mountinfo, cgroup = (_read_kernel_file(f"{root_prefix}/proc/self/{name}") for name in ("mountinfo", "cgroup"))
+    mountinfo, cgroup = (read_kernel_file(f"{root_prefix}/proc/self/{name}") for name in ("mountinfo", "cgroup"))
     groups = (_read_cgroup_files(f"{root_prefix}{folder}") for folder in cgroup_folders(mountinfo, cgroup))
     return [parse_cgroup(files) for files in groups if files]
 
@@ -166,12 +166,12 @@ def _parse_limit(text: str) -> int | None:
 
 def _read_cgroup_files(folder: str) -> dict[str, str]:
     try:
-        return {name: _read_kernel_file(f"{folder}/{name}") for name in {*os.listdir(folder)}.intersection(FILES)}
+        return {name: read_kernel_file(f"{folder}/{name}") for name in {*os.listdir(folder)}.intersection(FILES)}
     except OSError:
         return {}
 
 
-def _read_kernel_file(path: str) -> str:
+def read_kernel_file(path: Path | str) -> str:
     """Read a kernel file, or return "" on errors. Avoids file objects, because a node reads many every second."""
     try:
         file = os.open(path, os.O_RDONLY)
@@ -179,8 +179,8 @@ def _read_kernel_file(path: str) -> str:
         return ""
     try:
         parts = iter(lambda: os.read(file, 1 << 16), b"")
-        return b"".join(parts).decode()
-    except OSError, UnicodeError:
+        return b"".join(parts).decode(errors="replace")
+    except OSError:
         return ""
     finally:
         os.close(file)

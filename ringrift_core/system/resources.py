@@ -13,7 +13,7 @@ from threading import Lock
 
 import psutil
 
-from ringrift_core.system.cgroups import FS_ROOT, read_cgroups
+from ringrift_core.system.cgroups import FS_ROOT, read_cgroups, read_kernel_file
 
 BUSY_CPU_TIMES = ("user", "nice", "system", "irq", "softirq", "steal")  # kinds of CPU time in which a CPU is busy
 SAMPLE_INTERVAL_MIN_S = 0.1  # shortest time between two samples; the system counts in hundredths of a second
@@ -64,10 +64,7 @@ def oom_kill_count(root: Path = FS_ROOT) -> int:
     group_kills = next((group.oom_kills for group in read_cgroups(root) if group.oom_kills is not None), None)
     if group_kills is not None:
         return group_kills
-    try:
-        lines = (root / "proc/vmstat").read_text(encoding="ascii").splitlines()
-    except OSError:
-        return 0
+    lines = read_kernel_file(root / "proc/vmstat").splitlines()
     return next((int(line.split()[1]) for line in lines if line.startswith("oom_kill ")), 0)
 
 

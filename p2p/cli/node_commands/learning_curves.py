@@ -87,13 +87,11 @@ def export_tensorboard(logdir: Path, game: str, history: "LearningCurves") -> No
 
 
 def _write_export_file(path: Path, content: bytes) -> None:
-    from ringrift_core.errors import StorageError
+    from ringrift_core.storage import translate_write_errors
 
-    try:
+    with translate_write_errors(path):
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(content)  # not written atomically, because the path may be a pipe
-    except OSError as error:
-        raise StorageError(f"{path}: cannot be written: {error.strerror}") from error
     typer.echo(f"wrote {path}", err=True)
 
 

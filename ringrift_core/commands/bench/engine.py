@@ -4,7 +4,6 @@ import hashlib
 import platform
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass
-from pathlib import Path
 from statistics import median
 from time import perf_counter
 
@@ -15,6 +14,7 @@ from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
+from ringrift_core.system.cgroups import read_kernel_file
 from ringrift_core.system.resources import usable_cores
 
 GAMES = {"square8": 4000, "hex8": 4000, "square19": 320, "hexagonal": 160}  # about two seconds a run on one core
@@ -100,12 +100,9 @@ def median_speedup(runs: Sequence[float], baseline: Sequence[float]) -> float:
 
 def cpu_name() -> str:
     """The name of the processor, as the system reports it."""
-    try:
-        for line in Path("/proc/cpuinfo").read_text(encoding="utf-8").splitlines():
-            if line.startswith("model name"):
-                return line.split(":", 1)[1].strip()
-    except OSError:
-        pass
+    for line in read_kernel_file("/proc/cpuinfo").splitlines():
+        if line.startswith("model name"):
+            return line.split(":", 1)[1].strip()
     return platform.processor() or platform.machine()
 
 

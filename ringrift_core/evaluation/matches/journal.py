@@ -7,8 +7,7 @@ content and the identity of the job. Reading stops at the first line that is inc
 import fcntl
 import hashlib
 import os
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 from datetime import datetime
 from pathlib import Path
 from typing import Literal, Self
@@ -19,7 +18,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.matches.match_file import MATCH_BYTES_MAX, StoredGame
 from ringrift_core.evaluation.matches.runner import MatchGameRecord
 from ringrift_core.records.result_files import FrozenRecordBase
-from ringrift_core.storage import ADVICE, fsync_file, fsync_folder, make_folder, read_bounded
+from ringrift_core.storage import fsync_file, fsync_folder, make_folder, read_bounded, translate_write_errors
 
 CHUNK_FILE_BYTES_MAX = 2 * MATCH_BYTES_MAX  # a journal usually holds only a few matches of a few megabytes
 
@@ -59,7 +58,7 @@ class ChunkJournal:
         Raises StorageError if the disk fails or the file is in use.
         """
         make_folder(self._path.parent)
-        with self._wrap_os_errors():
+        with translate_write_errors(self._path):
             self._file = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o644)
         try:
             self._lock()
@@ -103,7 +102,7 @@ class ChunkJournal:
         lines = read_bounded(self._path, CHUNK_FILE_BYTES_MAX).splitlines(keepends=True)
         header = self._parse_line(lines[0], JournalHeader) if lines else None
         if header is None:
-            with self._wrap_os_errors():
+            with translate_write_errors(self._path):
                 os.ftruncate(self._file, 0)
             self._append_line(self._header)
             fsync_folder(self._path.parent)
@@ -117,7 +116,7 @@ class ChunkJournal:
                 break
             size_bytes += len(line)
             self._chunks[chunk.series, chunk.first] = tuple(MatchGameRecord(**dict(game)) for game in chunk.games)
-        with self._wrap_os_errors():
+        with translate_write_errors(self._path):
             os.ftruncate(self._file, size_bytes)
 
     def _parse_line[Line: (JournalHeader, ChunkLine)](self, line: bytes, kind: type[Line]) -> Line | None:
@@ -132,7 +131,7 @@ class ChunkJournal:
 
     def _append_line(self, line: FrozenRecordBase) -> None:
         content = line.model_dump_json().encode()
-        with self._wrap_os_errors():
+        with translate_write_errors(self._path):
             remainder = memoryview(self._line_digest(content) + b" " + content + b"\n")
             while remainder:
                 bytes_written = os.write(self._file, remainder)
@@ -141,11 +140,3 @@ class ChunkJournal:
 
     def _line_digest(self, content: bytes) -> bytes:
         return hashlib.sha256(hashlib.sha256(self._job).digest() + content).hexdigest().encode()
-
-    @contextmanager
-    def _wrap_os_errors(self) -> Iterator[None]:
-        try:
-            yield
-        except OSError as error:
-            advice = ADVICE.get(error.errno or 0, "check the disk")
-            raise StorageError(f"{self._path}: cannot be written ({error.strerror}); {advice}") from error

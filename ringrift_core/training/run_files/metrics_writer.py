@@ -1,14 +1,13 @@
 """Writes the loss curves of a training run: as one JSON object per line, and for TensorBoard."""
 
 import json
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 
 from torch.utils.tensorboard import SummaryWriter
 
-from ringrift_core.errors import StorageError
-from ringrift_core.storage import exists, read_bounded, write_atomic
+from ringrift_core.storage import exists, read_bounded, translate_write_errors, write_atomic
 from ringrift_core.training.run_files.run_folder import METRICS_BYTES_MAX, METRICS_FILE
 
 
@@ -20,7 +19,7 @@ class MetricsWriter:
         self._path = folder / METRICS_FILE
         if exists(self._path):
             write_atomic(self._path, b"".join(lines_up_to_step(read_bounded(self._path, METRICS_BYTES_MAX), step)))
-        with self._as_storage_errors():
+        with translate_write_errors(self._path):
             self._tensorboard = SummaryWriter(str(folder / "tensorboard"), purge_step=step + 1)
 
     def write(self, step: int, kind: str, values: Mapping[str, float], at: float | None = None) -> None:
@@ -31,7 +30,7 @@ class MetricsWriter:
         time_field = {} if at is None else {"at": round(at, 1)}
         numbers = {name: round(value, 12 if name == "learning_rate" else 6) for name, value in values.items()}
         line = json.dumps({"step": step, "kind": kind, **time_field, **numbers})
-        with self._as_storage_errors():
+        with translate_write_errors(self._path):
             with self._path.open("a", encoding="utf-8") as file:
                 file.write(line + "\n")
             for name, value in values.items():
@@ -40,15 +39,8 @@ class MetricsWriter:
 
     def close(self) -> None:
         """Close the files."""
-        with self._as_storage_errors():
+        with translate_write_errors(self._path):
             self._tensorboard.close()
-
-    @contextmanager
-    def _as_storage_errors(self) -> Iterator[None]:
-        try:
-            yield
-        except OSError as error:
-            raise StorageError(f"{self._path}: cannot be written ({error.strerror}); check the disk") from error
 
 
 def lines_up_to_step(content: bytes, step: int) -> list[bytes]:

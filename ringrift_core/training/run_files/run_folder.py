@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import exists, make_folder, read_bounded, write_atomic
+from ringrift_core.storage import exists, make_folder, read_bounded, translate_write_errors, write_atomic
 
 RUN_FILE = "run.json"
 WINDOW_FILE = "window.json"
@@ -97,10 +97,8 @@ def lock_run_folder(folder: Path, name: str = LOCK_FILE) -> Iterator[None]:
     new_folders = list(takewhile(lambda path: not exists(path), (folder, *folder.parents)))
     make_folder(folder)
     path = folder / name
-    try:
+    with translate_write_errors(path):
         lock = path.open("w", encoding="utf-8")
-    except OSError as error:
-        raise StorageError(f"{path}: cannot be written ({error.strerror})") from error
     with lock:
         if not _try_lock(lock.fileno(), path):
             raise StorageError(
