@@ -14,7 +14,8 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Any, Protocol
+from types import ModuleType
+from typing import Any
 
 import pynvml
 
@@ -40,29 +41,6 @@ FAILURES = (pynvml.NVMLError, OSError, ValueError)  # ValueError: a name that ca
 PROHIBITED = "its compute mode is Prohibited; `nvidia-smi -c DEFAULT` changes that"
 # NVML's version may begin with the CUDA version; a first number below this is CUDA's, not the driver's.
 DRIVER_MAJOR_MIN = 100
-
-
-class NvmlProtocol(Protocol):
-    """The functions of `pynvml` that are used; all raise NVMLError."""
-
-    def nvmlInit(self) -> None: ...  # noqa: N802, D102 - the library's names
-    def nvmlShutdown(self) -> None: ...  # noqa: N802, D102
-    def nvmlSystemGetNVMLVersion(self) -> str: ...  # noqa: N802, D102
-    def nvmlSystemGetProcessName(self, pid: int) -> str: ...  # noqa: N802, D102
-    def nvmlDeviceGetCount(self) -> int: ...  # noqa: N802, D102
-    def nvmlDeviceGetHandleByIndex(self, index: int) -> Any: ...  # noqa: N802, D102, ANN401
-    def nvmlDeviceGetName(self, handle: Any) -> str: ...  # noqa: N802, D102, ANN401
-    def nvmlDeviceGetUUID(self, handle: Any) -> str: ...  # noqa: N802, D102, ANN401
-    def nvmlDeviceGetMemoryInfo(self, handle: Any) -> Any: ...  # noqa: N802, D102, ANN401
-    def nvmlDeviceGetUtilizationRates(self, handle: Any) -> Any: ...  # noqa: N802, D102, ANN401
-    def nvmlDeviceGetTemperatureV(self, handle: Any, sensor: int) -> int: ...  # noqa: N802, D102, ANN401
-    def nvmlDeviceGetTemperature(self, handle: Any, sensor: int) -> int: ...  # noqa: N802, D102, ANN401
-    def nvmlDeviceGetCurrentClocksEventReasons(self, handle: Any) -> int: ...  # noqa: N802, D102, ANN401
-    def nvmlDeviceGetComputeRunningProcesses(self, handle: Any) -> list[Any]: ...  # noqa: N802, D102, ANN401
-    def nvmlDeviceGetComputeMode(self, handle: Any) -> int: ...  # noqa: N802, D102, ANN401
-    def nvmlDeviceGetMigMode(self, device: Any) -> Any: ...  # noqa: N802, D102, ANN401
-    def nvmlDeviceGetMaxMigDeviceCount(self, device: Any) -> int: ...  # noqa: N802, D102, ANN401
-    def nvmlDeviceGetMigDeviceHandleByIndex(self, device: Any, index: int) -> Any: ...  # noqa: N802, D102, ANN401
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,7 +90,7 @@ class GpuProbe:
         monotonic: Callable[[], float],
         *,
         visible: str | None = None,
-        nvml: NvmlProtocol = pynvml,
+        nvml: ModuleType = pynvml,
         wait_s: float = WAIT_S,
         root: Path = FS_ROOT,
         programs: bool = False,
@@ -229,7 +207,7 @@ class GpuProbe:
     def _compute_mode(self, handle: Any) -> int | None:  # noqa: ANN401
         """Return the compute mode, or None if the driver reports none, as for a slice."""
         try:
-            return self._nvml.nvmlDeviceGetComputeMode(handle)
+            return int(self._nvml.nvmlDeviceGetComputeMode(handle))
         except pynvml.NVMLError as error:
             if error.value not in {*NO_VALUE, pynvml.NVML_ERROR_INVALID_ARGUMENT}:
                 raise
@@ -261,7 +239,7 @@ class GpuProbe:
 
     def _process_name(self, pid: int) -> str:
         try:
-            return self._nvml.nvmlSystemGetProcessName(pid)
+            return str(self._nvml.nvmlSystemGetProcessName(pid))
         except FAILURES:
             return ""
 

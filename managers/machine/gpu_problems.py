@@ -9,7 +9,6 @@ import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
 from pathlib import Path
 
 from pydantic import ValidationError
@@ -19,6 +18,7 @@ from managers.runtime.condition import Condition, ConditionType
 from managers.state.records.base import StateRecord
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import is_read_error, read_bounded, write_atomic
+from ringrift_core.system.wall_clock import wall_clock
 
 FORGET_S = 7 * 24 * 3600.0
 BYTES_MAX = 1 << 16
@@ -85,7 +85,7 @@ class GpuProblemDetector:
         self,
         known: GpuInventory | None = None,
         monotonic: Callable[[], float] = time.monotonic,
-        clock: Callable[[], float] = lambda: datetime.now(UTC).timestamp(),
+        clock: Callable[[], float] = wall_clock,
     ) -> None:
         """Create a detector. Without `known`, the inventory of earlier GPUs, it cannot notice missing ones."""
         self._inventory = known

@@ -15,6 +15,14 @@ class TokenBucket:
         self.spend(0.0, now)
         return max(0.0, self._tokens / self._burst)
 
+    def try_acquire(self, now: float) -> bool:
+        """Take one token. Return False if none is left."""
+        self.spend(0.0, now)
+        if self._tokens < 1:
+            return False
+        self._tokens -= 1
+        return True
+
     def spend(self, tokens: float, now: float) -> None:
         """Take tokens, whether or not there are enough."""
         refill = self.per_s * max(0.0, now - self._refilled_at)

@@ -6,7 +6,7 @@ from typing import Literal
 
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.records.learners import SKIPPED_GAUNTLET, Learner
-from managers.state.records.rating_lookups import result_against_bundled
+from managers.state.records.rating_lookups import last_old_scale_elo, result_against_bundled
 from ringrift_core.play.schemas import PlayerRating
 from ringrift_core.players.ladder import list_rated_experts
 
@@ -23,7 +23,7 @@ def build_player_rating(learner: Learner, sha256: str) -> PlayerRating:
         )
     approved_by = _find_approval(learner, sha256)
     return PlayerRating(
-        old_scale_elo=_find_old_scale_elo(learner, sha256),
+        old_scale_elo=last_old_scale_elo(learner, sha256),
         weaker_than_bundled=approved_by != "owner" and _has_weak_predecessor(learner, sha256),
         approved_by=approved_by,
     )
@@ -102,10 +102,3 @@ def _has_weak_predecessor(learner: Learner, sha256: str) -> bool:
         if (rating := learner.ladder_ratings.get(reign.sha256)) is not None:
             return rating.vs_bundled.is_weaker
     return False
-
-
-def _find_old_scale_elo(learner: Learner, sha256: str) -> float | None:
-    if (rating := learner.old_scale_rating(sha256)) is not None:
-        return rating.elo
-    reigns = (reign for reign in reversed(learner.reigns) if reign.sha256 == sha256)
-    return next((reign.elo for reign in reigns if reign.elo is not None), None)

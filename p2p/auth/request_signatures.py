@@ -151,11 +151,6 @@ class NonceCacheLimits:
     own: int = NONCES_OWN  # nonces reserved for each sender
     shared: int = NONCES_SHARED_MAX  # nonces that all senders share, beyond the reserved ones
 
-    @property
-    def nonces_max(self) -> int:
-        """The limit for all senders together."""
-        return self.senders * self.own + self.shared
-
 
 class RequestVerifier:
     """Verifies the envelopes that one node receives, and accepts each only once.

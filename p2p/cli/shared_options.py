@@ -88,13 +88,6 @@ def resolve_game(game: str | None, board_type: str | None, num_players: int | No
     return str(ConfigKey.parse_typed(game))
 
 
-def now_s() -> float:
-    """Return seconds since the epoch."""
-    from datetime import UTC, datetime
-
-    return datetime.now(UTC).timestamp()
-
-
 def parse_peers_option(text: str) -> tuple[str, ...]:
     """Parse peers into HOST:PORT, as the setting `node.peers` does. Raises ConfigError if one is not an address."""
     from ringrift_core.config.address_parsing import parse_peers

@@ -15,7 +15,6 @@ from managers.runtime.live_settings import resolve_settings
 from managers.state.cluster_state import ClusterState
 from p2p.backup.records import read_records
 from p2p.backup.verify import read_backup_state
-from p2p.cli.shared_options import now_s
 from p2p.membership.repair.quorum_recovery import lock_and_plan_recovery
 from p2p.membership.repair.stopped_node import read_node_facts
 from p2p.membership.repair.stored_state import read_stopped_node_state
@@ -24,6 +23,7 @@ from ringrift_core.config.loading import load_settings
 from ringrift_core.config.readers.env_file import NODE_CONF
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError, StorageError
+from ringrift_core.system.wall_clock import wall_clock
 
 
 def load_stored_settings(data_dir: Path) -> Settings:
@@ -87,7 +87,7 @@ def read_stored_node(settings: Settings) -> SummaryInputs:
     inputs = StatusInputs(
         state=state,
         settings=settings,
-        now=max(now_s(), state.now),
+        now=max(wall_clock(), state.now),
         games=settings.games if state.settings is not None else tuple(sorted(state.learners)) or settings.games,
         session=0 if member is None else member.session,
         withdrawn=frozenset(guest for guest, withdrawal in state.withdrawals.items() if withdrawal.reason),

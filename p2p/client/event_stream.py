@@ -11,7 +11,6 @@ import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Future
 from dataclasses import dataclass
-from datetime import UTC, datetime
 
 from pydantic import Field, ValidationError
 
@@ -22,6 +21,7 @@ from p2p.client.node_http import LenientResponseBase
 from p2p.transport.client.node_client import NodeClient
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import RingriftError, RulesError
+from ringrift_core.system.wall_clock import wall_clock
 
 STREAM = "/events"
 READY_S = 10.0  # time that the router's thread gets to start, and to respond to a call
@@ -151,7 +151,7 @@ class EventFollower:
         return asyncio.run_coroutine_threadsafe(call(), loop).result(READY_S)
 
     async def _run_router(self) -> None:
-        async with EventRouter(NAME, secrets.token_hex(4), lambda: datetime.now(UTC).timestamp()) as router:
+        async with EventRouter(NAME, secrets.token_hex(4), wall_clock) as router:
             self._ready.set_result((router, asyncio.get_running_loop()))
             await asyncio.Event().wait()  # daemon threads end with the process
 

@@ -14,7 +14,6 @@ import threading
 from collections import deque
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
-from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any
 
@@ -34,6 +33,7 @@ from p2p.client.event_stream import NAME, STREAM, EventFollower, EventPage, fetc
 from p2p.client.node_http import LenientResponseBase, node_http
 from p2p.transport.client.node_client import NodeClient
 from ringrift_core.errors import PreconditionError
+from ringrift_core.system.wall_clock import wall_clock
 
 ROUTERS_MAX = 8  # most cached routers; a process has one for each node that it calls
 SENDING_MAX = 1000  # most events that may be waiting to be sent
@@ -186,4 +186,4 @@ def emit_training_completed(config: str, source: str | None = None, **more: obje
 @lru_cache(maxsize=ROUTERS_MAX)
 def _get_remote_router(http: NodeClient) -> RemoteRouter:
     """Return the router for a node. It is cached, so that all subscriptions share one stream."""
-    return RemoteRouter(http, lambda: datetime.now(UTC).timestamp())
+    return RemoteRouter(http, wall_clock)

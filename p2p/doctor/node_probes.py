@@ -6,7 +6,6 @@ import json
 import os
 import socket
 from collections.abc import Mapping
-from datetime import UTC, datetime
 from pathlib import Path
 
 import psutil
@@ -31,6 +30,7 @@ from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import read_bounded
+from ringrift_core.system.wall_clock import wall_clock
 
 RESPONSE_S = 5.0
 TOKEN_BYTES_MAX = 4096
@@ -209,7 +209,7 @@ def probe_host_and_tls(settings: Settings) -> ListenHostAndTlsFacts:
         host=host,
         tls=True,
         valid_until=min(certificate.not_after for certificate in chain),
-        conditions=tuple(check_certificate_expiry(chain, datetime.now(UTC).timestamp())),
+        conditions=tuple(check_certificate_expiry(chain, wall_clock())),
     )
 
 

@@ -68,7 +68,7 @@ class LoggedChildProcess:
             started()
             return await process.wait()
         finally:
-            await self._terminate(process)
+            await terminate_process(process, self._grace_s, self._kill_now)
             self.pid = None
             await asyncio.wait({log_task}, timeout=PIPE_S)  # descendants may keep the pipe open
             log_task.cancel()
@@ -85,19 +85,20 @@ class LoggedChildProcess:
             self._tail = (self._tail + content)[-TAIL_BYTES:]
             await asyncio.to_thread(self._log.write, content)
 
-    async def _terminate(self, process: asyncio.subprocess.Process) -> None:
-        """Send SIGTERM, and kill the process if it does not end in time."""
-        if process.returncode is not None:
-            return
-        with suppress(ProcessLookupError):
-            process.send_signal(signal.SIGTERM)
-        waits = [asyncio.create_task(process.wait()), asyncio.create_task(self._kill_now.wait())]
-        await asyncio.wait(waits, timeout=self._grace_s, return_when=asyncio.FIRST_COMPLETED)
-        for task in waits:
-            task.cancel()
-        if process.returncode is None:
-            await asyncio.to_thread(kill_process_tree, process.pid)
-            await process.wait()
+
+async def terminate_process(process: asyncio.subprocess.Process, grace_s: float, kill_now: asyncio.Event) -> None:
+    """Send SIGTERM. Kill the process if it is still running after `grace_s`, or when `kill_now` is set."""
+    if process.returncode is not None:
+        return
+    with suppress(ProcessLookupError):
+        process.send_signal(signal.SIGTERM)
+    waits = [asyncio.create_task(process.wait()), asyncio.create_task(kill_now.wait())]
+    await asyncio.wait(waits, timeout=grace_s, return_when=asyncio.FIRST_COMPLETED)
+    for task in waits:
+        task.cancel()
+    if process.returncode is None:
+        await asyncio.to_thread(kill_process_tree, process.pid)
+        await process.wait()
 
 
 def node_environment(inherited: Mapping[str, str]) -> dict[str, str]:

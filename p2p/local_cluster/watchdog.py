@@ -7,7 +7,6 @@ seconds that its event loop works. Only silence counts, so a node that is slow, 
 """
 
 import asyncio
-import signal
 import socket
 import sys
 import tempfile
@@ -17,7 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from time import monotonic
 
-from p2p.local_cluster.child_process import TETHER, describe_exit_code, kill_process_tree
+from p2p.local_cluster.child_process import TETHER, describe_exit_code, kill_process_tree, terminate_process
 from p2p.node.shutdown_signals import MessageDisplay, ShutdownState, handle_stop_signals
 from ringrift_core.backoff import backoff_s
 
@@ -89,7 +88,7 @@ class WatchedNodeProcess:
             try:
                 await asyncio.wait((exit_task, silence_task, stop_task), return_when=asyncio.FIRST_COMPLETED)
                 if stop_task.done() and not exit_task.done():
-                    await self._terminate(process, stop)
+                    await terminate_process(process, self._timeouts.grace_s, stop.at_once)
                 elif not exit_task.done():
                     silent_s = silence_task.result()
                     display.show_message(f"the node has not reported for {silent_s:g} s: it is hung and will be killed")
@@ -116,12 +115,3 @@ class WatchedNodeProcess:
                 return limit_s
             if content.startswith((b"READY=1", b"WATCHDOG=1")):
                 limit_s = self._timeouts.silent_s
-
-    async def _terminate(self, process: asyncio.subprocess.Process, stop: ShutdownState) -> None:
-        """Send SIGTERM, and wait until the process exits, the grace period ends or a second signal arrives."""
-        with suppress(ProcessLookupError):
-            process.send_signal(signal.SIGTERM)
-        waits = [asyncio.create_task(process.wait()), asyncio.create_task(stop.at_once.wait())]
-        await asyncio.wait(waits, timeout=self._timeouts.grace_s, return_when=asyncio.FIRST_COMPLETED)
-        for task in waits:
-            task.cancel()

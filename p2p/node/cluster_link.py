@@ -5,7 +5,6 @@ import socket
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager
-from datetime import UTC, datetime
 from functools import partial
 
 from managers.events.event_journal import EventJournal
@@ -34,6 +33,7 @@ from p2p.transport.relay_client import RelayClient
 from p2p.transport.tls.certificate_reloading import RelayAwareClientContext
 from p2p.transport.tls.key_pins import KeyPin
 from ringrift_core.config.environment import copy_environment
+from ringrift_core.system.wall_clock import wall_clock
 
 FAILURES = 3  # failed calls in a row after which a node is not called for BREAKER_RESET_S
 BREAKER_RESET_S = 20.0  # short, because a node that comes back is needed at once
@@ -245,8 +245,3 @@ class ClusterLink:
     def _notify_voter_status(self) -> None:
         for listener in self._listeners:
             listener()
-
-
-def wall_clock() -> float:
-    """Return this machine's time in unix seconds, which other nodes compare with theirs in signed calls."""
-    return datetime.now(UTC).timestamp()

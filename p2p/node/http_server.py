@@ -75,7 +75,6 @@ from p2p.membership.addresses.dial_back import DialBackService
 from p2p.membership.admin_token import AdminTokenSync
 from p2p.membership.join.client import KeyProofClient, PreJoinClient
 from p2p.membership.liveness.heartbeat_sender import Clocks
-from p2p.node.cluster_link import wall_clock
 from p2p.node.display import NodeDisplay
 from p2p.node.monitoring.housekeeping import build_saver_and_peer_probe
 from p2p.node.monitoring.http_watch import LoopLagAndRefusalMonitor
@@ -86,6 +85,7 @@ from p2p.rental.spending_sync import SpendingSync
 from p2p.transport.server.json_io import Handlers
 from ringrift_core.config.environment import SECRETS, copy_environment, read_secret
 from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.system.wall_clock import wall_clock
 
 REFRESH_S = 5.0  # the time between two updates of a status that nobody requests
 LIVE_REFRESH_S = 1.0  # the time between two updates while a live display shows the status

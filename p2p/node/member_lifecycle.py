@@ -30,9 +30,10 @@ from p2p.membership.liveness.removal_detector import (
 )
 from p2p.membership.member_admin import MemberActionProgress, SetPausedRequest
 from p2p.membership.repair.stopped_node import REMOVED_FACT
-from p2p.node.cluster_link import ClusterLink, wall_clock
+from p2p.node.cluster_link import ClusterLink
 from p2p.transport.tls.key_pins import KeyPin
 from ringrift_core.errors import RingriftError, StorageError
+from ringrift_core.system.wall_clock import wall_clock
 
 POLL_S = 2.0  # the time between two checks whether this node is still a member
 POLL_TIMEOUT_S = 60.0

@@ -60,7 +60,7 @@ from p2p.membership.voters.monitor import VoterMonitor
 from p2p.membership.voters.state_risks import find_state_risks
 from p2p.node import data_folder
 from p2p.node.clock_check import ClockCheck
-from p2p.node.cluster_link import ClusterLink, wall_clock
+from p2p.node.cluster_link import ClusterLink
 from p2p.node.joining import ID_BYTES, JoinCluster, build_own_member_record, connect_to_cluster
 from p2p.node.member_lifecycle import MemberLifecycle
 from p2p.node.monitoring.self_reporter import SelfReporter
@@ -80,6 +80,7 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.config.settings_patch import explicitly_set_values
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import make_writable_folder
+from ringrift_core.system.wall_clock import wall_clock
 
 VOTING_S = 1.0  # the time between two checks of who should vote
 VOTING_TIMEOUT_S = 60.0  # the limit for one check, which may start a Raft process and write to the disk

@@ -7,7 +7,7 @@ start moves back with it, but never to a date that an earlier run has accepted. 
 from managers.machine.state_manager import StateManager
 from managers.runtime.clock import seconds_since_boot
 from p2p.auth.request_signatures import SKEW_S
-from p2p.node.cluster_link import wall_clock
+from ringrift_core.system.wall_clock import wall_clock
 
 ACCEPTED_FACT = "calls_accepted_until"
 SAVE_STEP_S = 30.0  # the date is stored when it has advanced by this much

@@ -26,7 +26,6 @@ from p2p.api.port_security import load_listener_security
 from p2p.auth.node_key import NodeKey
 from p2p.membership.join.bootstrap import BootstrapResult
 from p2p.membership.join.stored_membership import NodeFactStore
-from p2p.node.cluster_link import wall_clock
 from p2p.node.data_folder import raise_when_folder_lost
 from p2p.node.display import NodeDisplay, NullDisplay
 from p2p.node.http_server import NodeHttpServer
@@ -42,6 +41,7 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.config.settings_catalog import all_settings, get_setting
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.system.wall_clock import wall_clock
 
 Record = Callable[[int], Awaitable[Join]]
 CHANGE_S = 30.0  # the limit for one wait for a change of the state

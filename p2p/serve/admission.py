@@ -7,13 +7,15 @@ parsing.
 import hashlib
 import re
 import time
-from collections import Counter, OrderedDict
+from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
+from functools import lru_cache
 from pathlib import Path
 
 from aiohttp import web
 
+from managers.runtime.token_bucket import TokenBucket
 from p2p.api.auth_middleware import BODY_S, CHALLENGE, NEEDS_TOKEN, NO_CREDENTIAL
 from p2p.api.route_spec import Route
 from p2p.auth.principals import EVERYBODY, always_valid
@@ -27,7 +29,7 @@ from p2p.transport.request_source import classify_connection, is_loopback, rate_
 from p2p.transport.server.connection_acceptor import record_connection_auth
 from p2p.transport.server.error_responses import CLIENT_GONE, CODES, Handler, RequestError, error_middleware
 from p2p.transport.server.json_io import read_body
-from p2p.transport.server.refusal_log import RateLimitBucket, RefusalLog
+from p2p.transport.server.refusal_log import RefusalLog
 from ringrift_core.config.address_parsing import is_in_network
 from ringrift_core.config.environment import ConfigError, strip_quotes
 from ringrift_core.config.readers.text_decoding import decode_text
@@ -90,7 +92,8 @@ class CallerRateLimiter:
         self._open_max = open_max
         self._per_s = per_s
         self._open: Counter[str] = Counter()
-        self._buckets: OrderedDict[str, RateLimitBucket] = OrderedDict()  # the latest caller last
+        burst = max(1.0, BURST_S * (per_s or 0.0))
+        self._get_bucket = lru_cache(CALLERS_MAX)(lambda _caller: TokenBucket(per_s or 0.0, burst))
 
     @contextmanager
     def admit_request(self, caller: str, now: float) -> Iterator[None]:
@@ -99,7 +102,7 @@ class CallerRateLimiter:
             raise _rate_limit_error(
                 f"you have reached the limit of {self._open_max} concurrent requests; wait for them to finish"
             )
-        if self._per_s is not None and not self._get_rate_bucket(caller, self._per_s, now).try_acquire(now):
+        if self._per_s is not None and not self._get_bucket(caller).try_acquire(now):
             raise _rate_limit_error(f"rate limit exceeded: you may send {self._per_s:g} requests per second")
         self._open[caller] += 1
         try:
@@ -108,14 +111,6 @@ class CallerRateLimiter:
             self._open[caller] -= 1
             if not self._open[caller]:
                 del self._open[caller]
-
-    def _get_rate_bucket(self, caller: str, per_s: float, now: float) -> RateLimitBucket:
-        burst = max(1.0, BURST_S * per_s)
-        bucket = self._buckets.setdefault(caller, RateLimitBucket(burst, per_s, burst, now))
-        self._buckets.move_to_end(caller)
-        if len(self._buckets) > CALLERS_MAX:
-            self._buckets.popitem(last=False)
-        return bucket
 
 
 class ServeRequestGuard:

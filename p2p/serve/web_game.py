@@ -10,6 +10,7 @@ from math import inf
 import msgspec
 from aiohttp import web
 
+from managers.runtime.token_bucket import TokenBucket
 from managers.serving.move_workers import MoveWorkerPool
 from managers.state.ports import BusyError
 from p2p.api.public.moves import (
@@ -24,7 +25,6 @@ from p2p.serve.overload import OverloadMonitor
 from p2p.transport.server.connection_acceptor import enlarge_read_buffer
 from p2p.transport.server.error_responses import RequestError
 from p2p.transport.server.json_io import Handlers, raw_json_response, read_body
-from p2p.transport.server.refusal_log import RateLimitBucket
 from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.serving.web_game import request_schemas, responses
 from ringrift_core.serving.web_game.difficulty_ladder import EVALUATION_TIER, LADDER, DifficultyTier, TierNet
@@ -73,7 +73,7 @@ class WebGameApi:
         self._search_s_max = inf if search_s_max is None else search_s_max
         self.overload = OverloadMonitor(clock, is_time_limited=search_s_max is not None)
         self._uploads_bytes = 0
-        self._warnings = RateLimitBucket(WARNINGS_BURST, WARNINGS_PER_S, WARNINGS_BURST, time.monotonic())
+        self._warnings = TokenBucket(WARNINGS_PER_S, WARNINGS_BURST)
         self.handlers: Handlers = {
             "POST /ai/move": self._handle_move,
             "POST /ai/evaluate_position": self._evaluate_position,

@@ -173,12 +173,6 @@ class GameBatch:
         """The agent in each seat, from 1; swap_sides exchanges them, [batch, players]."""
         return self._states[:, at.AGENT + 1 : at.AGENT + 1 + self.variant.players].copy()
 
-    def deciding_agents(self, rows: GameIndices = None) -> Int16Array:
-        """The agent in the seat to move, from 1, [k]."""
-        indices = _game_indices(len(self), rows)
-        agents: Int16Array = self._states[indices, at.AGENT + self._states[indices, at.PLAYER]]
-        return agents
-
     def reasons(self) -> list[str]:
         """Why each game ended, "active" while it has not."""
         return [END_REASONS[reason] for reason in self._states[:, at.REASON].tolist()]

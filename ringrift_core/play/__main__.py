@@ -12,7 +12,6 @@ import sys
 import threading
 import traceback
 from collections.abc import Mapping
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, BinaryIO
 
@@ -33,6 +32,7 @@ from ringrift_core.play.lesson_attempt import replay_lesson_attempt
 from ringrift_core.play.lessons import find_lesson
 from ringrift_core.play.play_sessions import GameStateError, MissingSessionError, PlaySessions, SessionPlayer
 from ringrift_core.records.seat_info import SeatInfo
+from ringrift_core.system.wall_clock import wall_clock
 
 NICE = 10  # the same priority as jobs
 HTTP_STATUS_BY_ERROR: Mapping[type[RingriftError], int] = {
@@ -54,9 +54,9 @@ class PlayRequestHandler:
         paths = (Path(settings[name]) for name in ("games", "results", "shards", "fetched"))
         folders = GameFolders(settings["node"], *paths)
         self._folders = folders
-        self._archive = GameArchive(folders, unix_time)
+        self._archive = GameArchive(folders, wall_clock)
         engine = PlayEngine(np.random.default_rng())
-        self.sessions = PlaySessions(folders.node, folders.games, settings["bytes_max"], engine, unix_time)
+        self.sessions = PlaySessions(folders.node, folders.games, settings["bytes_max"], engine, wall_clock)
         self.analyses = AnalysisQueue(PlayEngine(np.random.default_rng()))
         self.missing_kernels: set[KernelSet] = set()  # not compiled yet
 
@@ -171,11 +171,6 @@ class PlayRequestHandler:
 def encode_error(message: str, **more: str) -> bytes:
     """The JSON of an error."""
     return json.dumps({"message": message, **more}).encode()
-
-
-def unix_time() -> float:
-    """Return this machine's time in Unix seconds, which is comparable with the times of files."""
-    return datetime.now(UTC).timestamp()
 
 
 def serve_requests(handler: PlayRequestHandler, requests: BinaryIO, responses: BinaryIO) -> None:

@@ -12,7 +12,7 @@ from managers.report.learning.records import ChampionPeriodRow, EloRow, ModelRow
 from managers.state.cluster_state import ClusterState
 from managers.state.reason_messages import net_status_reason
 from managers.state.records.learners import Learner
-from managers.state.records.rating_lookups import elo_at_promotion, result_against_bundled
+from managers.state.records.rating_lookups import elo_at_promotion, last_old_scale_elo, result_against_bundled
 from managers.state.records.tasks import CanaryOutcome, GauntletOutcome
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import NET_SIMS
@@ -105,12 +105,7 @@ def rated_digests(learner: Learner) -> set[str]:
 
 def superseded_elo(learner: Learner, sha256: str) -> float | None:
     """Return a net's last Elo from before its game was rated on the ladder. It is None until that switch."""
-    if learner.elo_scale == "old":
-        return None
-    if (rating := learner.old_scale_rating(sha256)) is not None:
-        return rating.elo
-    reigns = (reign for reign in reversed(learner.reigns) if reign.sha256 == sha256)
-    return next((reign.elo for reign in reigns if reign.elo is not None), None)
+    return None if learner.elo_scale == "old" else last_old_scale_elo(learner, sha256)
 
 
 def _matches_word(net: IndexedNet, word: str) -> bool:

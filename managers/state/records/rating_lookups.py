@@ -71,6 +71,14 @@ def find_start_strength(learner: Learner, since: float) -> RatingBaseline | None
     return RatingBaseline(sha256=None, **dict(find_bundled_strength(learner.game)))
 
 
+def last_old_scale_elo(learner: Learner, sha256: str) -> float | None:
+    """A net's latest Elo on the old scale; None if it never had one."""
+    if (rating := learner.old_scale_rating(sha256)) is not None:
+        return rating.elo
+    reigns = (reign for reign in reversed(learner.reigns) if reign.sha256 == sha256)
+    return next((reign.elo for reign in reigns if reign.elo is not None), None)
+
+
 def elo_at_promotion(learner: Learner, sha256: str | None, seq: int | None = None) -> float | None:
     """A net's Elo when it last became champion, up to `seq` of the state; None if it never did or was not rated.
 

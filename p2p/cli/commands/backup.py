@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2p.cli.shared_options import JsonOption, now_s
+from p2p.cli.shared_options import JsonOption
+from ringrift_core.system.wall_clock import wall_clock
 from ringrift_core.units import GB
 
 if TYPE_CHECKING:
@@ -75,7 +76,7 @@ def restore(
     from p2p.backup.restore import restore as restore_folder
 
     folder = NodeFolder(data_dir.absolute())
-    result = restore_folder(source.absolute(), folder, now_s())
+    result = restore_folder(source.absolute(), folder, wall_clock())
     for text in result.damaged:
         typer.echo(f"left out: {text}", err=True)
     _print_restored_spending(result)
@@ -96,7 +97,7 @@ def _run_backup(root: Path, target: Path, games_gb: float | None, *, is_quiet: b
     games_bytes = int(games_gb * GB) if games_gb is not None and math.isfinite(games_gb * GB) else None
     failure = None
     try:
-        report = write_backup(NodeFolder(root), _read_cluster_state(root), target, now_s(), games_bytes)
+        report = write_backup(NodeFolder(root), _read_cluster_state(root), target, wall_clock(), games_bytes)
     except IncompleteBackupError as error:
         failure = error
         report = error.report

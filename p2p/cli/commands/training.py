@@ -15,10 +15,10 @@ from p2p.cli.shared_options import (
     JsonOption,
     PlayersOption,
     compile_kernels,
-    now_s,
     resolve_game,
 )
 from ringrift_core.nn.architecture_presets import ARCHS
+from ringrift_core.system.wall_clock import wall_clock
 
 if TYPE_CHECKING:
     from p2p.cli.cluster_lookup import ClusterLookup
@@ -164,7 +164,7 @@ def shards_ls(
     """List the shards of a folder or a node, damaged manifests included."""
     from ringrift_core.commands.inspect_shards import list_shards
 
-    list_shards(_find_shard_folders([folder] if folder else None, data_dir), now_s(), typer.echo, as_json=as_json)
+    list_shards(_find_shard_folders([folder] if folder else None, data_dir), wall_clock(), typer.echo, as_json=as_json)
 
 
 @shards.command("check")
@@ -179,7 +179,7 @@ def shards_check(
 
     paths = _find_shard_folders(paths, data_dir)
     compile_kernels()
-    raise typer.Exit(check_shards(paths, now_s(), typer.echo, move=quarantine, as_json=as_json))
+    raise typer.Exit(check_shards(paths, wall_clock(), typer.echo, move=quarantine, as_json=as_json))
 
 
 @shards.command("show")

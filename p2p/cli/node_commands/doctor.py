@@ -5,7 +5,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2p.cli.shared_options import NodeConfOption, ProfileOption, SetOption, now_s, parse_peers_option
+from p2p.cli.shared_options import NodeConfOption, ProfileOption, SetOption, parse_peers_option
+from ringrift_core.system.wall_clock import wall_clock
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -61,7 +62,7 @@ def doctor(
         raise typer.Exit(run_gpu_benchmark(settings, sources, game, size, as_json))
 
     peer_addresses = None if peers is None else parse_peers_option(peers)
-    findings = run_checks(collect_facts(settings, sources, peer_addresses, copy_environment(), now_s))
+    findings = run_checks(collect_facts(settings, sources, peer_addresses, copy_environment(), wall_clock))
     has_failed = any(finding.severity is Severity.CRITICAL for finding in findings)
     if as_json:
         rows = [result_to_dict(finding) for finding in findings]

@@ -14,10 +14,11 @@ from p2p.cli.target_node import (
     RawJsonOption,
     UrlOption,
     call_node,
+    call_or_read_node,
     parse_response,
     resolve_node_target,
 )
-from p2p.transport.client.errors import NodeNotRunningError, NodeRefusal
+from p2p.transport.client.errors import NodeRefusal
 from ringrift_core.errors import RingriftError
 
 if TYPE_CHECKING:
@@ -72,25 +73,11 @@ def status(
         watch_status(node, render, WATCH_S, as_json=as_json, path=path)
         return
     with pause_gc_for_imports():
-        content = _fetch_or_read_stored(node, path) if only_summary else call_node(node, path)
+        content = call_or_read_node(node, path) if only_summary else call_node(node, path)
         if as_json:
             typer.echo(content)
         else:
             make_console().print(render(content), crop=False)
-
-
-def _fetch_or_read_stored(node: NodeTarget, path: str) -> bytes:
-    """Request a path from a node, or read the response from its folder if it is stopped."""
-    try:
-        return call_node(node, path)
-    except NodeNotRunningError:
-        if node.http is not None:
-            raise
-    from p2p.cli.report.stopped_node import load_offline_node
-
-    responder = load_offline_node(node.data_dir)
-    typer.echo("note: no node is running, so this summary comes from its folder", err=True)
-    return responder.handle_get(path)
 
 
 def fetch_summary(node: NodeTarget, path: str) -> "ClusterSummary | None":

@@ -15,6 +15,7 @@ from p2p.cli.target_node import (
     parse_json_object,
     resolve_node_target,
 )
+from ringrift_core.system.wall_clock import wall_clock
 
 TOKEN_CHARS_MAX = 4000
 
@@ -86,7 +87,7 @@ def use(
     from p2p.membership.join.guest_tokens import redeem_join_token
 
     root = data_dir.absolute()
-    node = redeem_join_token(root, token, datetime.now(UTC).timestamp(), typer.echo)
+    node = redeem_join_token(root, token, wall_clock(), typer.echo)
     typer.echo(f"this folder is ready for the node {node}; start it: ringrift run-node --data-dir {root}")
 
 

@@ -5,7 +5,6 @@ import sys
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
-from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -14,6 +13,7 @@ import typer
 
 from p2p.cli.program_paths import locate_program
 from p2p.cli.shared_options import GameListOption, ProfileOption, SetOption, UntilTestedOption
+from ringrift_core.system.wall_clock import wall_clock
 
 if TYPE_CHECKING:
     from p2p.local_cluster.launch_plan import NodeLaunchPlan, SharedNodeOptions
@@ -217,7 +217,7 @@ def build_cluster_spec(
     needs_kernels = settings.node.runs_jobs and can_cache() and not is_compiled(KernelSet.ALL)
     arguments = {plan.name: build_node_arguments(plan, shared) for plan in plans}
     if minutes is not None:  # one node has the newest nets tested in time
-        arguments[plans[0].name] += ["--stopped-at", f"{datetime.now(UTC).timestamp() + 60 * minutes:.0f}"]
+        arguments[plans[0].name] += ["--stopped-at", f"{wall_clock() + 60 * minutes:.0f}"]
     return LocalClusterSpec(
         plans=plans,
         arguments=arguments,

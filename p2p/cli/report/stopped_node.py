@@ -23,13 +23,14 @@ from managers.report.learning.training_curves import build_learning_curves
 from managers.report.summary.builder import build_summary
 from managers.report.summary.inputs import SummaryInputs
 from p2p.api.schemas.responses import JobsResponse, LineageResponse, ModelsResponse
-from p2p.cli.shared_options import compile_kernels, now_s
+from p2p.cli.shared_options import compile_kernels
 from p2p.cli.stored_node import load_stored_settings, read_stored_node
 from p2p.transport.server.json_io import LIMIT_DEFAULT
 from ringrift_core.errors import RingriftError
 from ringrift_core.play.game_archive import GameArchive, GameFolders
 from ringrift_core.play.game_filter import GamesQuery
 from ringrift_core.registry import ModelRegistry
+from ringrift_core.system.wall_clock import wall_clock
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,4 +111,6 @@ def load_offline_node(data_dir: Path) -> StoppedNodeResponder:
     folders = GameFolders(stored.status.node_id, folder.games, folder.results(""), folder.shards(""), folder.fetched)
     registry = ModelRegistry(folder.models)
     games = dict.fromkeys([*(game.game for game in stored.status.games), *stored.state.learners])
-    return StoppedNodeResponder(stored, NetIndex(stored.state, registry, games), registry, GameArchive(folders, now_s))
+    return StoppedNodeResponder(
+        stored, NetIndex(stored.state, registry, games), registry, GameArchive(folders, wall_clock)
+    )

@@ -11,7 +11,6 @@ import sys
 import threading
 from collections.abc import Callable, Hashable
 from contextlib import ExitStack, suppress
-from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Self, TextIO
 
 from rich.console import Console, RenderableType
@@ -23,6 +22,7 @@ from managers.report.status_records import NodeStatus
 from managers.state.printable_line import one_line
 from managers.state.records.base import StateRecord
 from p2p.cli.views.status import StatusRenderFunctions, format_activity_line
+from ringrift_core.system.wall_clock import wall_clock
 
 if TYPE_CHECKING:
     from p2p.local_cluster.status_snapshot import LocalClusterSnapshot
@@ -171,7 +171,7 @@ def choose_display[StatusT: (NodeStatus, "LocalClusterSnapshot")](
     writer = stack.enter_context(BackgroundWriter())
     console = Console()
     if json is not None:
-        return json(writer, sys.stdout, lambda: datetime.now(UTC).timestamp())
+        return json(writer, sys.stdout, wall_clock)
     if plain or not console.is_terminal:
         return PlainTextDisplay(writer, sys.stdout, renderer)
     return stack.enter_context(LiveDisplay(writer, console, renderer.view))

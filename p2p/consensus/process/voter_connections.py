@@ -14,9 +14,9 @@ from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass
 from typing import Protocol, Self
 
+from managers.runtime.token_bucket import TokenBucket
 from p2p.consensus.process import secure_channel
 from p2p.consensus.process.pipe_messages import RaftPeer
-from p2p.transport.server.refusal_log import RateLimitBucket
 from p2p.transport.tcp import read_round_trip_s
 from ringrift_core.backoff import backoff_s
 
@@ -92,7 +92,7 @@ class VoterConnections:
         self._dials: dict[str, asyncio.Task[None]] = {}
         self._tasks = asyncio.TaskGroup()
         self._accepting: set[asyncio.Task[None]] = set()  # the handshakes of incoming connections
-        self._lines = RateLimitBucket(LINES_BURST, LINES_PER_S, LINES_BURST, 0.0)
+        self._lines = TokenBucket(LINES_PER_S, LINES_BURST)
         self._suppressed = 0
         self._round_trips: dict[str, float] = {}  # seconds, by peer
 

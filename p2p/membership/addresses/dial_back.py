@@ -113,7 +113,7 @@ class DialBackService:
         self._prover = prover
         self._known = known
         self._monotonic = monotonic
-        self._budget = PeerRateLimiter(PEER_RATE, TOTAL_RATE, monotonic())
+        self._budget = PeerRateLimiter(PEER_RATE, TOTAL_RATE)
 
     async def dial_back(self, request: DialBackRequest, caller: str) -> DialBackResponse:
         """Return the addresses at which the caller proves its key.

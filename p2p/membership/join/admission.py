@@ -110,7 +110,7 @@ class JoinAdmission:
         self._monotonic = monotonic
         self._process_id = secrets.token_hex(bootstrap.PROCESS_ID_BYTES)
         self._nonces: OrderedDict[str, float] = OrderedDict()
-        self._budget = PeerRateLimiter(PEER_RATE, TOTAL_RATE, monotonic())
+        self._budget = PeerRateLimiter(PEER_RATE, TOTAL_RATE)
 
     def node_info(self) -> NodeInfo:
         """Return this node's name and cluster id, and the members that admit nodes, with addresses."""

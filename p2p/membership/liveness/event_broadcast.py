@@ -75,8 +75,8 @@ class EventBroadcaster:
         self._source = source
         self._signer = signer
         self._wall = wall
-        self._budget = PeerRateLimiter(NODE_RATE, TOTAL_RATE, time.monotonic())
-        self._lookups = PeerRateLimiter(LOOKUP_NODE_RATE, LOOKUP_TOTAL_RATE, time.monotonic())
+        self._budget = PeerRateLimiter(NODE_RATE, TOTAL_RATE)
+        self._lookups = PeerRateLimiter(LOOKUP_NODE_RATE, LOOKUP_TOTAL_RATE)
         self._waiting: asyncio.Queue[tuple[BroadcastEvent, str]] = asyncio.Queue(WAITING_MAX)
         self._loop = asyncio.get_running_loop()
         router.spread = self.broadcast

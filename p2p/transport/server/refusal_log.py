@@ -9,6 +9,7 @@ from collections import Counter, OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from managers.runtime.token_bucket import TokenBucket
 from p2p.auth.refusal import Refusal
 from p2p.transport.request_source import rate_limit_key
 
@@ -24,27 +25,8 @@ logger = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)
-class RateLimitBucket:
-    """A token bucket: `burst` tokens at once, refilled with `per_s` per second."""
-
-    burst: float
-    per_s: float
-    left: float  # tokens that remain
-    at_s: float  # when `left` was last refilled
-
-    def try_acquire(self, now: float) -> bool:
-        """Take a token. Returns False if none is left."""
-        self.left = min(self.burst, self.left + max(0.0, now - self.at_s) * self.per_s)
-        self.at_s = now
-        if self.left < 1:
-            return False
-        self.left -= 1
-        return True
-
-
-@dataclass(slots=True)
 class _PeerLogBudget:
-    bucket: RateLimitBucket
+    bucket: TokenBucket
     suppressed: int = 0
 
 
@@ -54,7 +36,7 @@ class RefusalLog:
     def __init__(self, monotonic: Callable[[], float], *, peers_max: int = PEERS_MAX) -> None:
         self._monotonic = monotonic
         self._peers_max = peers_max
-        self._all = RateLimitBucket(ALL_BURST, ALL_PER_S, ALL_BURST, monotonic())
+        self._all = TokenBucket(ALL_PER_S, ALL_BURST)
         self._peers: OrderedDict[str, _PeerLogBudget] = OrderedDict()  # by peer, the latest at the end
         self._suppressed = 0  # unlogged refusals of peers that have lost their bucket
         self.counts: Counter[str] = Counter()  # all refusals, by code
@@ -65,7 +47,7 @@ class RefusalLog:
         self.counts[refusal.code] += 1
         now = self._monotonic()
         site = rate_limit_key(address)
-        peer = self._get_peer_budget(site, now)
+        peer = self._get_peer_budget(site)
         if not (peer.bucket.try_acquire(now) and self._all.try_acquire(now)):
             peer.suppressed += 1
             return
@@ -92,13 +74,13 @@ class RefusalLog:
         """The number of refusals that are in no log line yet."""
         return self._suppressed + sum(peer.suppressed for peer in self._peers.values())
 
-    def _get_peer_budget(self, site: str, now: float) -> _PeerLogBudget:
+    def _get_peer_budget(self, site: str) -> _PeerLogBudget:
         peer = self._peers.get(site)
         if peer is None:
             while len(self._peers) >= self._peers_max:
                 _, oldest = self._peers.popitem(last=False)
                 self._suppressed += oldest.suppressed
-            peer = _PeerLogBudget(RateLimitBucket(PEER_BURST, PEER_PER_S, PEER_BURST, now))
+            peer = _PeerLogBudget(TokenBucket(PEER_PER_S, PEER_BURST))
             self._peers[site] = peer
         self._peers.move_to_end(site)
         return peer

@@ -101,12 +101,10 @@ class RelayedCertVerifier:
     when all nodes share one.
     """
 
-    def __init__(self, cert: Path | None = None) -> None:
-        """Create a verifier. Without `cert`, it trusts nobody until `update_certificate` is called."""
+    def __init__(self) -> None:
+        """Create a verifier that trusts nobody until `update_certificate` is called."""
         self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         self._own_names: frozenset[object] = frozenset()
-        if cert is not None:
-            self.update_certificate(create_client_context(cert), x509.load_pem_x509_certificate(cert.read_bytes()))
 
     def update_certificate(self, context: ssl.SSLContext, own: x509.Certificate) -> None:
         """Take over a new client context, and this node's certificate."""

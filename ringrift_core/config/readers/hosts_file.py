@@ -67,7 +67,6 @@ class HostsFile:
     """A parsed hosts file: the enabled machines in file order, and the entries that were skipped or translated."""
 
     hosts: tuple[SshHost, ...]
-    ignored_entries: tuple[str, ...]  # FILE:LINE and name of entries that have no effect
     fields_by_host: dict[str, dict[str, Plain]]  # the translated fields of all machines, including unused ones
     migration: MigrationReport
 
@@ -91,7 +90,6 @@ def read_hosts(path: Path) -> HostsFile:
     mapped = {group: HOSTS for group in sections if group in GROUPS and group != HOSTS}
     is_original = bool(mapped) or any(ORIGINAL_FIELDS.intersection(entry.below or ()) for _, entry in machines)
     ignored = [name for name in sections if name not in GROUPS]
-    ignored_entries = [f"{sections[name].source}: {format_for_message(name)}" for name in ignored]
     errors = list(_find_structure_errors(sections, machines))
 
     # Translate every machine's fields, but validate only the machines that are ready.
@@ -105,9 +103,6 @@ def read_hosts(path: Path) -> HostsFile:
         fields, migration = _translate_old_fields(entries, is_original=is_original)
         mapped |= migration.mapped
         ignored += [f"{HOSTS}.*.{key}" for key in migration.ignored]
-        ignored_entries += [
-            f"{entries[key].source}: {format_for_message(f'{HOSTS}.{name}.{key}')}" for key in migration.ignored
-        ]
         with catch_config_error(errors):
             status = _read_status(name, entries | fields)
             if status == READY:
@@ -127,7 +122,7 @@ def read_hosts(path: Path) -> HostsFile:
             f"{path}: no machine has the `status` {READY} and is enabled; change that for those you want to use"
         )
     migration = MigrationReport(str(path), mapped, tuple(dict.fromkeys(ignored)), tuple(advice))
-    return HostsFile(tuple(hosts), tuple(ignored_entries), fields_by_host, migration)
+    return HostsFile(tuple(hosts), fields_by_host, migration)
 
 
 def _find_structure_errors(sections: dict[str, ConfigEntry], machines: list[tuple[str, ConfigEntry]]) -> Iterator[str]:

@@ -16,7 +16,7 @@ from ringrift_core.nn.backends import cuda_devices
 from ringrift_core.nn.backends.gpu_transfer import CPU
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator, all_finite
-from ringrift_core.search.evaluator import Evaluation, Evaluator, Positions
+from ringrift_core.search.evaluator import Evaluation, Positions
 
 logger = logging.getLogger(__name__)
 
@@ -29,11 +29,6 @@ def policy_softmax(evaluation: Evaluation, positions: Positions) -> npt.NDArray[
     weights = np.exp(evaluation.logits - highest[position])
     probabilities: npt.NDArray[np.float64] = weights / np.add.reduceat(weights, offsets[:-1])[position]
     return probabilities
-
-
-def policy_distance(one: Evaluator, other: Evaluator, positions: Positions) -> float:
-    """The `total_variation` between the policies of two evaluators."""
-    return total_variation(one.evaluate(positions), other.evaluate(positions), positions)
 
 
 def total_variation(one: Evaluation, other: Evaluation, positions: Positions) -> float:

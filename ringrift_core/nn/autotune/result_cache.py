@@ -14,7 +14,6 @@ import platform
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from dataclasses import astuple, dataclass
-from datetime import UTC, datetime
 from hashlib import sha256
 from pathlib import Path
 from time import monotonic, sleep
@@ -29,6 +28,7 @@ from ringrift_core.nn.autotune.speed_measurement import PRECISION_NAMES, TunedSe
 from ringrift_core.nn.backends import cuda_devices
 from ringrift_core.nn.backends.gpu_transfer import CPU
 from ringrift_core.storage import make_folder, read_bounded, write_atomic
+from ringrift_core.system.wall_clock import wall_clock
 
 VALID_S = 600.0  # lifetime of an entry that no second measurement has confirmed
 VALID_S_MAX = 30 * 86_400.0
@@ -56,11 +56,6 @@ class CachedTuning:
         """Return the entry for a new measurement. It is valid for twice as long if it confirms this one."""
         valid_s = backoff_s(self.valid_s, 1, VALID_S_MAX) if choice.has_same_settings(self.choice) else 0.0
         return CachedTuning(choice, now, max(VALID_S, valid_s))
-
-
-def wall_clock() -> float:
-    """Seconds since 1970."""
-    return datetime.now(UTC).timestamp()
 
 
 def load_or_measure(

@@ -22,9 +22,9 @@ from p2p.membership.addresses.dial_back import DialBackService
 from p2p.membership.join.bootstrap import BootstrapResult, FoundOrJoin
 from p2p.membership.join.client import KeyProofClient
 from p2p.membership.join.stored_membership import load_own_addresses
-from p2p.node.cluster_link import wall_clock
 from p2p.node.joining import JoinContext, join_or_found_cluster
 from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.system.wall_clock import wall_clock
 from tests.support.builders.cluster_state import StateBuilder
 from tests.support.nodes.admission import build_admission
 from tests.support.nodes.in_process_mesh import node_key

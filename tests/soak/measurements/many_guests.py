@@ -41,9 +41,9 @@ from p2p.auth.request_signatures import ENVELOPE_HEADER, Recipient, SignedReques
 from p2p.consensus.nonvoter.polling_replica import NonVoterConsensus, NonVoterTiming
 from p2p.membership.join.guest_tokens import JoinTokenContent
 from p2p.membership.liveness.heartbeat_sender import BEATS_PER_LEASE, Clocks, HeartbeatSender
-from p2p.node.cluster_link import wall_clock
 from p2p.transport.client.http_client import HEADERS
 from p2p.transport.client.signed_calls import CallError
+from ringrift_core.system.wall_clock import wall_clock
 from tests.support.builders.cluster_state import GAME, A, selfplay_outcome
 
 SETTINGS = {

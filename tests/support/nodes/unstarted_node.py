@@ -15,10 +15,11 @@ from managers.runtime.clock import SteadyClock
 from managers.runtime.live_settings import LiveSettings
 from managers.state.state_machine import StateMachine
 from p2p.auth.node_key import NodeKey
-from p2p.node.cluster_link import ClusterLink, wall_clock
+from p2p.node.cluster_link import ClusterLink
 from p2p.node.data_folder import NodeStartupContext
 from p2p.node.orchestrator import Node
 from ringrift_core.config.schema import Settings
+from ringrift_core.system.wall_clock import wall_clock
 
 
 @asynccontextmanager

@@ -19,10 +19,10 @@ from p2p.auth.member_keys import MemberKeys
 from p2p.auth.node_key import NodeKey
 from p2p.auth.principals import Principal
 from p2p.auth.request_signatures import ENVELOPE_HEADER, NONCE_BYTES, Recipient, SignedRequestParts, sign_request
-from p2p.node.cluster_link import wall_clock
 from p2p.node.http_server import NodeHttpServer
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
+from ringrift_core.system.wall_clock import wall_clock
 from tests.support.builders.cluster_state import StateBuilder
 from tests.support.nodes.fake_facade import Client
 from tests.support.nodes.unstarted_node import unstarted_node

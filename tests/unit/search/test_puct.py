@@ -107,7 +107,7 @@ def test_results_are_well_formed_in_every_game(key):
 def test_wins_within_the_turn_are_taken_without_help_from_the_evaluator(key):
     batch = make_batch(key, choices_of(sample_positions(key, 6, 30)))
     batch = batch.copy(np.flatnonzero(has_win(batch)))
-    agents, after = batch.deciding_agents(), finish_turns(batch, 256)
+    agents, after = batch.agent_of_seat[np.arange(len(batch)), batch.mover - 1], finish_turns(batch, 256)
     assert after.over.all()
     assert winners(after).tolist() == agents.tolist()
     assert (run(batch, 256).values[np.arange(len(batch)), agents - 1] == 1).all()

@@ -18,7 +18,7 @@ def late_games(key):
 
 def slow_wins(games, row):
     """Breadth first, with no limits, and without skipping forced decisions."""
-    batch, agent, turn = games.copy([row]), games.deciding_agents([row])[0], games.states[row, at.TURN]
+    batch, agent, turn = games.copy([row]), games.agent_of_seat[row, games.mover[row] - 1], games.states[row, at.TURN]
     wins, first = np.zeros(len(batch.legal().ids), bool), None
     while True:
         legal = batch.legal()

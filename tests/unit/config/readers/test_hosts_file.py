@@ -21,17 +21,14 @@ def test_the_example_is_read_whole():
         ("gpu-1", "198.51.100.11", None),
         ("gpu-2", "10.0.0.12", 2222),
     ]
-    assert found.ignored_entries == ()
+    assert found.migration.ignored == ()
 
 
 def test_a_file_with_more_than_is_needed_is_read_and_the_rest_is_named(tmp_path: Path):
     text = "\ufeffp2p_voters: [a]\r\nhosts:\r\n  a:\r\n    ssh_host: 10.0.0.1\r\n    gpu_vram_gb: 80\r\n  b:\r\n"
     found = read(tmp_path, text)
     assert [(it.name, it.ssh_host) for it in found.hosts] == [("a", "10.0.0.1"), ("b", "b")]
-    assert [it.rpartition("hosts.yaml")[2] for it in found.ignored_entries] == [
-        ":1: 'p2p_voters'",
-        ":5: 'hosts.a.gpu_vram_gb'",
-    ]
+    assert found.migration.ignored == ("p2p_voters", "hosts.*.gpu_vram_gb")
 
 
 def test_a_forgotten_value_is_refused_and_null_selects_the_default(tmp_path: Path):
@@ -97,7 +94,7 @@ def test_empty_fields_are_left_out_and_a_user_is_split_from_its_host(tmp_path):
     file = read(tmp_path, text)
     assert [(host.ssh_host, host.ssh_user) for host in file.hosts] == [("vpn", None), ("lab", "me")]
     assert file.migration.mapped == {"tailscale_ip": "address", "USER@ in ssh_host": "ssh_user"}
-    assert file.ignored_entries == ()
+    assert file.migration.ignored == ()
 
 
 @pytest.mark.parametrize(

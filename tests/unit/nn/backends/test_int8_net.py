@@ -14,7 +14,7 @@ import torch.nn.functional as F  # noqa: N812
 
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules.jit_cache import target_cpu_signature
-from ringrift_core.nn.autotune.accuracy import policy_distance
+from ringrift_core.nn.autotune.accuracy import total_variation
 from ringrift_core.nn.backends.cpu_net import CpuNet
 from ringrift_core.nn.backends.weight_packing import quantize_weights
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
@@ -39,6 +39,10 @@ numba.njit(lambda a, b, c, d, e, f, g: convolve_tile(a, b, c, d, e, f, g, True))
 sums = np.einsum("tcqb,tqob->co", x[around].reshape(taps, CELLS, -1, 4).astype(int), weights.astype(int))
 print(json.dumps([out[:, :CHANNELS].tolist(), (1 + shift + scale * sums).tolist()]))
 """
+
+
+def policy_distance(one, other, positions):
+    return total_variation(one.evaluate(positions), other.evaluate(positions), positions)
 
 
 def rounding(conv, x):

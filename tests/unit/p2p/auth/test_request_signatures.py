@@ -185,7 +185,6 @@ def test_too_many_senders_are_refused_until_one_is_quiet():
 
 def test_beyond_their_own_room_senders_share_what_there_is():
     one = verifier(room=NonceCacheLimits(senders=3, each=5, own=1, shared=2))
-    assert one.limits.nonces_max == 5
     assert [check(one, sealed(number)) for number in range(4)] == ["taken"] * 3 + ["too_many_calls"]
     assert [check(one, sealed(number, "b")) for number in range(2)] == ["taken", "too_many_calls"]  # its own is left
     assert check(one, sealed(0, "c")) == "taken"
@@ -208,7 +207,7 @@ def test_a_thousand_workers_of_one_leader_are_remembered_within_the_memory_that_
         used, _ = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
-    assert room.nonces_max * used / (1200 * CALLS) < 140e6  # bytes, if all room is taken
+    assert (room.senders * room.own + room.shared) * used / (1200 * CALLS) < 140e6  # bytes, if all room is taken
 
 
 def test_a_nonce_is_used_whole():

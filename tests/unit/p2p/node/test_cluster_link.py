@@ -17,11 +17,12 @@ from p2p.auth.node_key import NodeKey
 from p2p.consensus.raft.effects import RaftRole, VoterStatus
 from p2p.consensus.voter_replica import RaftConsensus
 from p2p.membership.join.bootstrap import CONTACTS_MAX, NodeContact
-from p2p.node.cluster_link import ClusterLink, wall_clock
+from p2p.node.cluster_link import ClusterLink
 from p2p.node.data_folder import NodeStartupContext
 from p2p.transport.tls.key_pins import KeyPin
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
+from ringrift_core.system.wall_clock import wall_clock
 from tests.support.nodes.in_process_mesh import InProcessMesh, node_key
 from tests.support.nodes.scripted_parts import MemoryStore
 from tests.support.system.threadless_loop import threadless

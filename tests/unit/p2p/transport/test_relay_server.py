@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from aiohttp import web
+from cryptography import x509
 
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.state.commands import Join, RemoveMember
@@ -50,6 +51,12 @@ NOBODY = "127.0.0.1:1"  # a port that nobody listens at
 Files = tuple[Path, Path]
 
 
+def relayed_verifier(cert):
+    verifier = RelayedCertVerifier()
+    verifier.update_certificate(create_client_context(cert), x509.load_pem_x509_certificate(cert.read_bytes()))
+    return verifier
+
+
 class Node:
     """A running node of the tests."""
 
@@ -84,7 +91,7 @@ class RelayNetwork(InProcessMesh):
         gate, cert = self.gate(name), self.certs.get(name)
         caller = CallerIdentity(name, lambda: CLUSTER, node_key(name), lambda: self.epoch, lambda: self.wall(name))
         addresses = lambda node: self.addresses.get(node, ())  # noqa: E731
-        relays = RelayClient(caller, addresses, self, cert and RelayedCertVerifier(cert[0]))
+        relays = RelayClient(caller, addresses, self, cert and relayed_verifier(cert[0]))
         more = relay_handlers(relays.relay) if relays_too else {}
         runner = create_limited_runner(
             build_node_app({**handlers, **more}, gate, RequestMetrics({})), LIMITS, gate.refusals

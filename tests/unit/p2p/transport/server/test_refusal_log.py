@@ -5,7 +5,7 @@ import logging
 import pytest
 
 from p2p.auth.refusal import Refusal
-from p2p.transport.server.refusal_log import ALL_BURST, PEER_BURST, RateLimitBucket, RefusalLog
+from p2p.transport.server.refusal_log import ALL_BURST, PEER_BURST, RefusalLog
 
 REFUSAL = Refusal("wrong_token", 401, "no")
 
@@ -84,8 +84,3 @@ def test_a_clock_that_stands_or_goes_back_breaks_nothing(caplog: pytest.LogCaptu
         log.record(REFUSAL, "GET", "/", "192.0.2.1")
     assert len(lines(caplog)) == 3
     assert caplog.records[0].levelno == logging.WARNING
-
-
-def test_a_bucket_refills_at_its_rate():
-    bucket = RateLimitBucket(burst=2, per_s=0.25, left=2, at_s=100)
-    assert [second for second in range(100, 110) if bucket.try_acquire(second)] == [100, 101, 104, 108]
