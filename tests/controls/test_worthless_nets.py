@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -124,7 +125,8 @@ def test_ringrift_gate_refuses_random_weights(nets):
     path = str(nets["random weights"])
     mode = ci_regression.GateThoroughness.CI
     matches = ci_regression.model_match_specs(KEY, path, mode, DEFAULT_THRESHOLDS)
-    deciding = [match for match in matches if match.role is OpponentRole.NO_SOLVER]
+    # In this mode the observed win rate decides, so a short match is no easier to fail than a long one.
+    deciding = [replace(match, games=12) for match in matches if match.role is OpponentRole.NO_SOLVER]
     assert not ci_regression.run_gate(deciding, mode, 1, ci_regression.load_model_agent(path, KEY), print).passes
 
 

@@ -226,7 +226,7 @@ def test_configurations_are_a_list_of_boards_with_players(refused, entry):
             "token",
         ),
         ("```yaml\nseed: 1\n```", "loop.yaml:1: invalid YAML"),
-        ("[" * 100_000, "nested too deeply"),
+        ("- " * 10_000, "nested too deeply"),
         ("a: " * 3, "invalid YAML"),
         (
             b"training: \xff",
