@@ -86,7 +86,6 @@ class LogShipper:
         self._failures: list[PendingFailureLog] = []
         self._due_at: dict[int, float] = {}  # by fence
         self._sent_bytes: dict[int, int] = {}  # the log's size when its tail was last sent, by fence
-        self._outdated: dict[str, int] = {}  # the session in which a holder lacked the route
 
     @property
     def service(self) -> Service:
@@ -156,8 +155,7 @@ class LogShipper:
     async def _send_tail(self, holder: str, job: str, upload: LogTailUpload) -> bool:
         """Give a tail to a holder. Returns False if another try may succeed."""
         local = self._local
-        member = self._local.state.members.get(holder)
-        if member is None or self._outdated.get(holder) == member.session:
+        if holder not in local.state.members:
             return True
         try:
             if holder == local.name:
@@ -168,12 +166,9 @@ class LogShipper:
                 body = upload.model_dump_json().encode()
                 await self._calls.request(holder, "POST", path, body, timeout_s=CALL_S, bytes_max=1 << 10)
         except (CallError, StorageError) as error:
-            status = error.status if isinstance(error, CallRefusedError) else None
-            if status == HTTPStatus.NOT_FOUND:
-                self._outdated[holder] = member.session
             level = logging.DEBUG if upload.failure is None else logging.WARNING
             logger.log(level, "the end of the log of %s was not copied to %s: %s", job, holder, error)
-            return status in {HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT}
+            return isinstance(error, CallRefusedError) and error.status == HTTPStatus.CONFLICT
         return True
 
     async def _read_redacted_tail(self, job: Job, failure: str | None) -> LogTailUpload:

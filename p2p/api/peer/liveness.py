@@ -38,7 +38,7 @@ def gossip_handlers(gossip: GossipService, broadcaster: EventBroadcaster) -> Han
 
     async def receive_event(request: web.Request) -> web.Response:
         event = await parse_request_body(request, BroadcastEvent)
-        await broadcaster.handle_remote_event(request[SENDER], event)
+        broadcaster.handle_remote_event(request[SENDER], event)
         return web.Response(status=204)
 
     return {"GET /cluster/gossip": accept, "POST /cluster/event": receive_event}

@@ -1,7 +1,7 @@
 """The handler of `/summary`.
 
 The leader knows the most about problems, so other nodes pass on its summary. They build their own if the leader does
-not respond in time, or runs a release without this route.
+not respond in time.
 """
 
 from collections.abc import Callable

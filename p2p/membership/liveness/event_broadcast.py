@@ -12,24 +12,19 @@ import asyncio
 import logging
 import time
 from collections.abc import Callable
-from urllib.parse import quote
-
-from pydantic import ValidationError
 
 from managers.events.base import Event
 from managers.events.catalog import NodeRestartedAfterCrash, make_event_by_name
 from managers.events.event_router import EventRouter
-from managers.events.records import EventRow
 from managers.events.transition_events import SOURCE
 from managers.runtime.service import Beat
 from managers.state.ports import BusyError, StateSource
-from managers.state.records.base import StateRecord
 from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
 from p2p.membership.liveness.event_signing import BroadcastEvent, EventSigner
 from p2p.membership.liveness.gossip_service import GossipService
 from p2p.transport.client.signed_calls import CallError
 from p2p.transport.server.rate_limiter import PeerRateLimiter, RateLimit
-from ringrift_core.errors import InvalidPeerDataError, PreconditionError
+from ringrift_core.errors import InvalidPeerDataError
 
 ROUTE = "/cluster/event"
 WAITING_MAX = 1000  # most events that wait to be passed on; further ones stay on this node
@@ -41,19 +36,8 @@ EVENT_SKEW_MAX_S = 120.0
 EVENTS_PER_NODE_MAX = 500  # most events that are kept per remote node, out of 4,000 in total
 NODE_RATE = RateLimit(burst=500.0, per_s=17.0)  # events that are accepted from another node
 TOTAL_RATE = RateLimit(burst=5000.0, per_s=200.0)
-LOOKUP_NODE_RATE = RateLimit(burst=50.0, per_s=1.0)  # queries to nodes that sign no events
-LOOKUP_TOTAL_RATE = RateLimit(burst=200.0, per_s=5.0)
-FIND_S = 2.0  # how long such a node may take to confirm that an event is its own
-FIND_BYTES_MAX = 4 << 20
-FIND_SEQS = 100  # the query covers this many of the latest state transitions
 
 logger = logging.getLogger(__name__)
-
-
-class _EventsPage(StateRecord):
-    """The part of a response to `GET /events` that matters here."""
-
-    events: tuple[EventRow, ...]
 
 
 class EventBroadcaster:
@@ -76,7 +60,6 @@ class EventBroadcaster:
         self._signer = signer
         self._wall = wall
         self._budget = PeerRateLimiter(NODE_RATE, TOTAL_RATE)
-        self._lookups = PeerRateLimiter(LOOKUP_NODE_RATE, LOOKUP_TOTAL_RATE)
         self._waiting: asyncio.Queue[tuple[BroadcastEvent, str]] = asyncio.Queue(WAITING_MAX)
         self._loop = asyncio.get_running_loop()
         router.spread = self.broadcast
@@ -86,21 +69,18 @@ class EventBroadcaster:
         if event.event_id.startswith(f"{self._signer.node}/"):
             self._loop.call_soon_threadsafe(self._enqueue, self._signer.sign_event(event), "")
 
-    async def handle_remote_event(self, sender: str, shared: BroadcastEvent) -> None:
+    def handle_remote_event(self, sender: str, shared: BroadcastEvent) -> None:
         """Publish another node's event here and pass it on, unless it is known already.
 
         Raises:
             InvalidPeerDataError, InvalidArgumentError: The event is invalid.
-            PreconditionError: The event is unsigned, and its publisher has no record of it.
             BusyError: Too many events are arriving.
         """
         if self._router.is_known(shared.unsigned_id):
             return
 
         publisher = shared.publisher
-        if not shared.signature and publisher != sender:
-            shared = await self._fetch_from_publisher(sender, shared)
-        elif shared.signature and not self._signer.has_valid_signature(shared):
+        if not self._signer.has_valid_signature(shared):
             text = f"invalid signature: {publisher} did not publish the event {shared.unsigned_id[:100]}"
             raise InvalidPeerDataError(text)
         if shared.source == SOURCE or (shared.source != publisher and shared.source in self._source.state.members):
@@ -114,12 +94,11 @@ class EventBroadcaster:
         event = make_event_by_name(shared.type, shared.payload, shared.source, shared.at)
         if not self._budget.try_acquire(shared.publisher, time.monotonic()):
             raise BusyError(f"{shared.publisher} is publishing too many events")
-        if not self._router.is_known(shared.unsigned_id):  # it may have arrived by another path during the lookup
-            self._router.publish_here(event.model_copy(update={"event_id": shared.unsigned_id}))
-            if self._is_crash_of_own_machine(event, publisher):
-                self._router.journal.pin_latest_event()
-            self._router.journal.keep_latest(shared.publisher, EVENTS_PER_NODE_MAX)
-            self._enqueue(shared, sender)
+        self._router.publish_here(event.model_copy(update={"event_id": shared.unsigned_id}))
+        if self._is_crash_of_own_machine(event, publisher):
+            self._router.journal.pin_latest_event()
+        self._router.journal.keep_latest(shared.publisher, EVENTS_PER_NODE_MAX)
+        self._enqueue(shared, sender)
 
     async def run(self, beat: Beat) -> None:
         """Pass events on until cancelled."""
@@ -129,27 +108,6 @@ class EventBroadcaster:
             peers = [peer for peer in self._gossip.connected_peers() if peer != sender]
             await asyncio.gather(*(self._forward_to_peer(peer, content) for peer in peers))
             beat()
-
-    async def _fetch_from_publisher(self, sender: str, event: BroadcastEvent) -> BroadcastEvent:
-        """Fetch an unsigned event from its publisher, whose release does not sign events.
-
-        Raises PreconditionError if the publisher does not confirm it.
-        """
-        if not self._lookups.try_acquire(sender, time.monotonic()):
-            raise BusyError(f"{sender} is forwarding too many events")
-        since = max(0, self._router.journal.end[0] - FIND_SEQS)
-        node = event.publisher
-        path = f"/events?since={since}&limit=1000&types={quote(event.type, safe='')}"
-        try:
-            content = await self._calls.request(node, "GET", path, timeout_s=FIND_S, bytes_max=FIND_BYTES_MAX)
-            rows = _EventsPage.model_validate_json(content, extra="ignore").events
-        except CallError, ValidationError:
-            rows = ()
-        for row in rows:
-            if row.event_id == event.event_id:
-                fields = {"payload": dict(row.payload), "source": row.source, "at": row.timestamp}
-                return event.model_copy(update=fields)
-        raise PreconditionError(f"{event.publisher[:100]} has no record of the event {event.event_id}")
 
     def _is_crash_of_own_machine(self, event: Event, publisher: str) -> bool:
         """Whether an event belongs in the incident history. Guests are not trusted with its limited space."""

@@ -42,7 +42,7 @@ class BroadcastEvent(StateRecord):
 
     @property
     def signature(self) -> str:
-        """The publisher's signature, or "" if its release does not sign events."""
+        """The publisher's signature."""
         return "/".join(self.event_id.split("/")[PARTS:])
 
 

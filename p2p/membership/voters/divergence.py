@@ -11,7 +11,7 @@ import math
 from collections import Counter, deque
 from collections.abc import Callable, Collection, Mapping, Sequence
 from hashlib import sha256
-from typing import Annotated, Literal
+from typing import Annotated
 
 from pydantic import Field, ValidationError
 
@@ -37,9 +37,6 @@ RESYNC_INTERVAL_S = 60.0  # the least time between two resyncs; the voter that s
 class StateDigests(StateRecord):
     """Digests of a node's state by version."""
 
-    # Raise this if a release serializes the same state differently, so that its digests are not compared with older
-    # ones.
-    form: Literal[1] = 1
     node: Name
     digests: Annotated[dict[Count, Digest], Field(max_length=DIGESTS_MAX)]
 

@@ -162,7 +162,9 @@ class InMemoryLeader:
         )
         voters: Any = SimpleNamespace(is_voter=True, copy_holders=set())
         alone: Any = SimpleNamespace(connected_peers=tuple)
-        self.spread = EventBroadcaster(router, gossip, alone, node, EventSigner("v", node_key("v"), node), clock)
+        signer: Any = EventSigner("v", node_key("v"), node)
+        signer.has_valid_signature = lambda _event: True  # a member can sign whatever it has made up
+        self.spread = EventBroadcaster(router, gossip, alone, node, signer, clock)
         self._handlers = {
             **watch_and_propose_handlers(node, voters, feed, clock),
             **heartbeat_handlers(node, Clocks(clock, clock)),

@@ -154,16 +154,14 @@ def test_a_guest_writes_only_the_log_of_its_own_attempt_and_reads_no_log_of_a_no
     scene.run(steps)
 
 
-@pytest.mark.parametrize(("jobs", "status", "uploads"), [(100, None, 10), (1000, None, 1), (100, 404, 1)])
-def test_uploads_become_rarer_in_a_large_cluster_and_stop_for_an_old_holder(scene, jobs, status, uploads):
+@pytest.mark.parametrize(("jobs", "uploads"), [(100, 10), (1000, 1)])
+def test_uploads_become_rarer_in_a_large_cluster(scene, jobs, uploads):
     for _ in range(jobs - 1):
         scene.loop.enqueue(selfplay())
     sent = []
 
     async def ask(node, *_, **__):
         sent.append(node)
-        if status:
-            raise CallRefusedError(node, status, "not_found", "there is no such path", {})
 
     async def steps():
         shipper = scene.create_shipper(SimpleNamespace(request=ask))

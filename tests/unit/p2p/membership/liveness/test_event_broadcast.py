@@ -1,7 +1,6 @@
 """A node publishes events in its own name only, dated now, and no more than its share, whoever passes them on."""
 
 import asyncio
-import json
 from collections.abc import Awaitable, Callable
 from types import SimpleNamespace
 
@@ -30,17 +29,9 @@ class Receiver:
         self.mesh = InProcessMesh()
         self.mesh.join("a", "b", "c")
         self.router = EventRouter("c", "1", lambda: WALL)
-        self.old: dict[str, BroadcastEvent] = {}  # what nodes of an earlier version have published
         self.spread = EventBroadcaster(
-            self.router, self, SimpleNamespace(connected_peers=tuple), self.mesh, self.seal("c"), lambda: WALL
+            self.router, None, SimpleNamespace(connected_peers=tuple), self.mesh, self.seal("c"), lambda: WALL
         )  # type: ignore[arg-type]
-
-    async def request(self, node: str, method: str, path: str, body: bytes = b"", **_: float) -> bytes:
-        if node not in self.old:
-            raise UnreachableError(node, "it is down")
-        it = self.old[node]
-        row = {"seq": 1, "type": it.type, "timestamp": it.at, "source": it.source, "payload": it.payload}
-        return json.dumps({"events": [row | {"event_id": it.event_id}], "next": "1", "gap": False}).encode()
 
     def seal(self, node: str) -> EventSigner:
         return EventSigner(node, node_key(node), self.mesh)
@@ -63,7 +54,6 @@ def run(test: Callable[[Receiver], Awaitable[None]]) -> None:
 
 
 def unsigned(event: BroadcastEvent) -> BroadcastEvent:
-    """As a node of an earlier version sends it."""
     return event.model_copy(update={"event_id": event.unsigned_id})
 
 
@@ -72,7 +62,7 @@ def test_a_crash_is_kept_in_the_history_if_the_node_itself_reports_it():
         for number, crashed in enumerate("ab"):
             event = make_event_by_name("NODE_RESTARTED", {"node_id": crashed}, "a", WALL)
             signed = receiver.seal("a").sign_event(event.model_copy(update={"event_id": f"a/1700000000000/{number}"}))
-            await receiver.spread.handle_remote_event("a", signed)
+            receiver.spread.handle_remote_event("a", signed)
         assert [entry.event.node_id for entry in receiver.router.journal.retained] == ["a"]
 
     run(test)
@@ -82,7 +72,7 @@ def test_an_event_comes_from_whoever_has_signed_it_through_whomever():
     async def test(c: Receiver) -> None:
         event = c.event("a", source="my-script")
         for sender in ("b", "a"):
-            await c.spread.handle_remote_event(sender, event)
+            c.spread.handle_remote_event(sender, event)
         assert c.got == ["a/1700000000000/1"]
         (entry,) = c.router.journal.latest(9)
         assert (entry.event.source, entry.row.text) == ("my-script", "a reports: a halted all jobs: a test.")
@@ -99,12 +89,13 @@ def test_nobody_speaks_in_the_name_of_another_or_for_another_time():
             good.model_copy(update={"payload": {"reason": "another one"}}),
             good.model_copy(update={"event_id": c.event("b", 2).event_id}),
             unsigned(good),
+            unsigned(c.event("b")),
             c.event("b", at=WALL - 3600),
             c.event("b", at=WALL + 3600),
         ]
         for event in forged:
             with pytest.raises(RulesError):
-                await c.spread.handle_remote_event("b", event)
+                c.spread.handle_remote_event("b", event)
         assert c.got == []
 
     run(test)
@@ -115,30 +106,17 @@ def test_no_event_has_a_date_that_pages_cannot_show():
         make_event_by_name("LOOP_RESUMED", {}, "a", ENDLESS)
 
 
-def test_events_of_nodes_of_an_earlier_version_arrive():
-    async def test(c: Receiver) -> None:
-        first, second = unsigned(c.event("a", 1)), unsigned(c.event("a", 2))
-        await c.spread.handle_remote_event("a", first)
-        c.old["a"] = second
-        changed = second.model_copy(update={"payload": {"reason": "b has changed it"}})
-        await c.spread.handle_remote_event("b", changed)
-        assert c.got == [first.event_id, second.event_id]
-        assert c.router.get_recent_events()[1].payload["reason"] == "a test"
-
-    run(test)
-
-
 def test_a_node_that_publishes_endlessly_does_not_displace_the_others():
     async def test(c: Receiver) -> None:
-        await c.spread.handle_remote_event("a", c.event("a"))
+        c.spread.handle_remote_event("a", c.event("a"))
         refused = 0
         for number in range(3 * EVENTS_PER_NODE_MAX):
             try:
-                await c.spread.handle_remote_event("b", c.event("b", number))
+                c.spread.handle_remote_event("b", c.event("b", number))
             except BusyError:
                 refused += 1
         assert refused
-        await c.spread.handle_remote_event("a", c.event("a", 2))
+        c.spread.handle_remote_event("a", c.event("a", 2))
         assert len(c.got) <= EVENTS_PER_NODE_MAX + 2
         assert [it for it in c.got if it.startswith("a/")] == ["a/1700000000000/1", "a/1700000000000/2"]
 
@@ -159,23 +137,18 @@ async def test_an_event_is_forwarded_to_all_but_its_sender_with_one_retry():
     calls = SimpleNamespace(request=request)
     broadcaster = EventBroadcaster(node.router, calls, gossip, node.mesh, node.seal("c"), lambda: WALL)
     async with run_services(broadcaster):
-        await broadcaster.handle_remote_event("a", node.event("a"))
+        broadcaster.handle_remote_event("a", node.event("a"))
         await asyncio.sleep(60)
     assert attempts == [("b", 0), ("down", 0), ("down", event_broadcast.RETRY_S)]
 
 
 @threadless_with_monotonic
-async def test_events_and_lookups_are_limited_per_node(monkeypatch):
+async def test_events_are_limited_per_node(monkeypatch):
     monkeypatch.setattr(event_broadcast, "NODE_RATE", RateLimit(burst=3, per_s=1))
-    monkeypatch.setattr(event_broadcast, "LOOKUP_NODE_RATE", RateLimit(burst=1, per_s=1))
     monkeypatch.setattr(event_broadcast, "EVENTS_PER_NODE_MAX", 1)
     node = Receiver()
     for number in range(3):
-        await node.spread.handle_remote_event("b", node.event("b", number))
+        node.spread.handle_remote_event("b", node.event("b", number))
     with pytest.raises(BusyError, match="b is publishing too many"):
-        await node.spread.handle_remote_event("b", node.event("b", 3))
+        node.spread.handle_remote_event("b", node.event("b", 3))
     assert node.got == ["b/1700000000000/2"]
-
-    for error, text in ((RulesError, "has no record"), (BusyError, "b is forwarding too many")):
-        with pytest.raises(error, match=text):
-            await node.spread.handle_remote_event("b", unsigned(node.event("a")))
