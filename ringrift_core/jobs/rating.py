@@ -1,16 +1,19 @@
 """The rating job: plays the matches that champion_rating.py chooses for a net.
 
 It reads no stored match, so a rating does not depend on the history of a folder. Like a gauntlet, it saves each chunk
-of games in `work` and resumes from there.
+of games in `work` and resumes from there. With spare cores, threads play the next chunks ahead into that store, so
+the rating is the same with any number of them.
 """
 
 import json
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
+import threading
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from math import ceil
 from typing import Self
 
+from ringrift_core.config.environment import spare_core_count
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.gate.gauntlet import CHUNK_GAMES, GameGauntlet, GauntletSettings, ablation_opponents
 from ringrift_core.evaluation.gate.sprt import SprtOutcome
@@ -33,9 +36,11 @@ from ringrift_core.players.factory import Agent, load_agent
 from ringrift_core.players.ladder import LADDER_SEARCH, find_expert_line, ladder_rungs
 from ringrift_core.players.names import NET_SIMS, NEWEST_EXPERT
 from ringrift_core.storage import make_writable_folder
+from ringrift_core.system.worker_threads import map_in_threads
 
 PURPOSE = "rating"  # stored with the matches
 BOOK = BOOK_BY_SEARCH[LADDER_SEARCH]
+CHUNK_THREADS_MAX = 4  # each has its own copies of two nets, and holds the GIL for about a fifth of its time
 SHARE_MAX = 0.99  # cap on the reported progress, because the number of games is known only at the end
 
 
@@ -105,13 +110,17 @@ class GrowingMatch:
         """The result so far."""
         return self.series.result(self.games)
 
-    def play_chunk(self, games_max: int) -> None:
-        """Play the next games. `games_max` limits the whole match, and is rounded up to whole blocks."""
+    def next_chunks(self, games_max: int) -> list[tuple[int, int]]:
+        """The bounds of the chunks to come. `games_max` limits the whole match, and is rounded up to whole blocks."""
         players = self.series.book.key.players
-        first = len(self.games) // players
-        last = min(first + self.series.chunks_at_once * (CHUNK_GAMES // players), ceil(games_max / players))
-        if last > first:
-            self.games += self.series.play(first, last)
+        size = self.series.chunks_at_once * (CHUNK_GAMES // players)
+        end = ceil(games_max / players)
+        return [(first, min(first + size, end)) for first in range(len(self.games) // players, end, size)]
+
+    def play_chunk(self, games_max: int) -> None:
+        """Play the first of the `next_chunks`, if there is one."""
+        if chunks := self.next_chunks(games_max):
+            self.games += self.series.play(*chunks[0])
 
 
 class _RatingMatches:
@@ -138,6 +147,7 @@ class _RatingMatches:
             agent = _load_agent(self._spec, opponent)
             self._matches[opponent] = self._begin_match(agent.identity.id, self._model, agent)
         match = self._matches[opponent]
+        self._play_ahead({(f"{self._spec.model}:{self._spec.sims}", opponent): match}, games_max)
         match.play_chunk(games_max)
         name = match.series.other.identity.name
         self._report(f"rating against {name}: {match.result.wins[0]} of {len(match.games)} games won")
@@ -154,8 +164,10 @@ class _RatingMatches:
             ]
         matches = self._stranger_matches[net]
         games_each = ceil(games / len(strangers))
-        for stranger, match in zip(strangers, matches, strict=True):
+        by_players = {(stranger, net): match for stranger, match in zip(strangers, matches, strict=True)}
+        for (stranger, _), match in by_players.items():
             while len(match.games) < games_each:
+                self._play_ahead(by_players, games_each)
                 match.play_chunk(games_each)
                 self._report(f"the stranger {stranger} has won {match.result.wins[0]} of {len(match.games)} games")
 
@@ -192,6 +204,29 @@ class _RatingMatches:
 
     def _begin_match(self, name: str, one: Agent, other: Agent) -> GrowingMatch:
         return GrowingMatch.begin(name, one, other, self._book, self._spec.seed, self._hooks)
+
+    def _play_ahead(self, matches: Mapping[tuple[str, str], GrowingMatch], games_max: int) -> None:
+        """Unless the next chunk of the matches is stored, play and store it and those after it, one per thread.
+
+        `matches` is by the names of their two players.
+        """
+        chunks = [(names, it.series, bounds) for names, it in matches.items() for bounds in it.next_chunks(games_max)]
+        chunks = chunks[: min(spare_core_count(), CHUNK_THREADS_MAX)]
+        if len(chunks) < 2 or any(series.stored_games(*bounds) for _, series, bounds in chunks):
+            return
+        lock = threading.Lock()
+
+        def beat() -> None:
+            with lock:
+                self._hooks.beat()
+
+        tasks: list[tuple[MatchSeries, tuple[int, int]]] = []
+        for names, series, bounds in chunks:  # an evaluator serves one thread
+            one, other = (_load_agent(self._spec, name) for name in names) if tasks else (series.one, series.other)
+            tasks.append((replace(series, one=one, other=other, watch=SeriesHooks(beat=beat)), bounds))
+        played = map_in_threads(lambda task: task[0].play(*task[1]), tasks, len(tasks))
+        for (series, (first, _)), games in zip(tasks, played, strict=True):
+            self._hooks.store.save(series.name, first, games)
 
     def _report(self, stage: str) -> None:
         expected_matches = 1 if self._spec.quick else 1 + NEAREST

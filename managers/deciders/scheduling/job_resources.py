@@ -9,7 +9,7 @@ from ringrift_core.game.board_types import LARGE_BOARDS
 from ringrift_core.units import MB
 
 MATCH_KINDS = frozenset({"gauntlet", "part", "canary", "rating"})
-MATCH_THREADS_MAX = 8  # on a machine with GPUs; a match's batches are too small for more
+MATCH_THREADS_MAX = 8  # on a machine with GPUs; a rating plays four chunks at once, with two threads for each
 SAMPLES_PER_DEVICE = 1024  # smallest part of a batch for each device; with less, several are no faster than one
 GPU_WAIT_S = 600.0  # how long a run waits for a GPU to recover, before learning continues on CPUs
 # Memory for one process, based on measured peaks with a net of size nano on a CPU. The figures for the heuristic leave

@@ -34,6 +34,7 @@ from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator, split_positions
 from ringrift_core.search.evaluator import Evaluator, Positions
 
+SPARE_THREADS_MAX = 2  # for a net in a match; more gain little on its small batches, and each needs scratch memory
 CPU_BATCHES = (64, 128, 256)
 CPU_FIRST = 16  # size of the warm-up batch on a CPU, which need not match the timed one
 CUDA_BATCHES = (256, 512, 1024, 2048)
@@ -150,8 +151,9 @@ def make_evaluator(net: Net, device: torch.device, *, deterministic: bool = Fals
     may_compile = device.type != CPU and not deterministic
     fastest = supported_precisions(device)[settings.precision]
     dtype = choose_safe_dtype(net, device, fastest)
+    threads = min(spare_core_count(), SPARE_THREADS_MAX)
     return NetEvaluator(
-        net, device, dtype, settings.batch, may_compile=may_compile, tuned_dtype=fastest, threads=spare_core_count()
+        net, device, dtype, settings.batch, may_compile=may_compile, tuned_dtype=fastest, threads=threads
     )
 
 

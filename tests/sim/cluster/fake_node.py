@@ -56,6 +56,8 @@ if TYPE_CHECKING:
 
 SHARD_S = 30.0  # between two shards of an own node
 MATCH_STEP_S = 120.0  # between two updates of a match's speed
+MATCH_SEARCH_S = 220e-6  # per position, outside the net; ratings on a busy host took 176 (hex8) and 266 us (square19)
+SEARCH_CORES_MAX = {"gauntlet": 8, "rating": 3}  # parts are processes; the four threads of a rating share the GIL
 PLENTY = 1000 * GB  # of memory
 
 
@@ -267,7 +269,7 @@ class FakeNode:
         def play(games: int, sims: int = NET_SIMS) -> Iterator[float]:
             positions_left = games * work.positions_per_game(sims)
             while positions_left > 0:
-                positions_per_s = self._match_speed(work, can_split=isinstance(task, GauntletTask))
+                positions_per_s = self._match_speed(work, SEARCH_CORES_MAX.get(attempt.job.kind, 1))
                 yield min(MATCH_STEP_S, positions_left / positions_per_s)
                 positions_left -= MATCH_STEP_S * positions_per_s
 
@@ -287,20 +289,19 @@ class FakeNode:
         games = sum(matchup.games for matchup in attempt.outcome.rows)
         yield from play(games, task.form.sims)
 
-    def _match_speed(self, work: Workload, *, can_split: bool) -> float:
+    def _match_speed(self, work: Workload, search_cores_max: float) -> float:
         """Positions per second. The matches beside a GPU divide the cores that selfplay does not keep.
 
-        Threads speed up only the net, and the parts of a gauntlet also the search. Other nodes' parts are left out.
+        The parts that other nodes play of a gauntlet are left out.
         """
-        position_s = core_position_s(work.game, work.size)
+        net_s = core_position_s(work.game, work.size) - CORE_SEARCH.value
         member = self.sim.state.members.get(self.name)
         if member is None or not self.gpus:
-            return 1 / position_s
+            return 1 / (MATCH_SEARCH_S + net_s)
         spare_cores = self.cores - SelfplayScheduler(self.sim.settings).reserved_cores(member)
         matches = sum(attempt.job.kind in MATCH_KINDS for attempt in self.running.values())
         cores = min(MATCH_THREADS_MAX, max(1.0, spare_cores / matches))
-        serial_s = 0.0 if can_split else CORE_SEARCH.value
-        return 1 / (serial_s + (position_s - serial_s) / cores)
+        return 1 / (MATCH_SEARCH_S / min(cores, search_cores_max) + net_s / min(cores, 2 * search_cores_max))
 
     def _advance(self, attempt: JobAttempt, phases: Iterator[float]) -> None:
         if (seconds := next(phases, None)) is None:

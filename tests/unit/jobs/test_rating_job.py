@@ -10,6 +10,7 @@ from managers.jobs.outcome_parser import parse_outcome
 from managers.jobs.spec_builder import build_job_spec
 from managers.machine.node_folder import NodeFolder
 from managers.state.records.ladder_ratings import RatingBaseline, RatingLink, RatingTask
+from ringrift_core.config.environment import SPARE_CORES
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.gate.verification import check_match
 from ringrift_core.evaluation.matches.match_file import read_rated_matches
@@ -19,8 +20,10 @@ from ringrift_core.evaluation.ratings.strangers import list_strangers
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs import rating
 from ringrift_core.jobs.spec import RatingSpec
+from ringrift_core.players.factory import load_agent
 from ringrift_core.players.ladder import REFERENCE, ladder_rungs
 from ringrift_core.players.names import EXPERT_V1, EXPERT_V2, expert_net_path
+from ringrift_core.system.worker_threads import map_in_threads
 from tests.support.builders.cluster_state import A, B, StateBuilder, rating_outcome
 from tests.unit.evaluation.match_fixtures import weak
 
@@ -45,14 +48,13 @@ def play(spec, stopped=lambda: False):
     return reports[-1]
 
 
+def load_with_short_search(player, key, **options):
+    """Storing and resuming do not depend on how long the nets search."""
+    agent = load_agent(re.sub(r":[1-9]\d*", ":2", player), key, **options)
+    return replace(agent, identity=load_agent(player, key, **options).identity)
+
+
 def test_a_rating_stores_its_games_and_resumes_without_playing_them_again(tmp_path, monkeypatch):
-    load_agent = rating.load_agent
-
-    def load_with_short_search(player, key, **options):
-        """Storing and resuming do not depend on how long the nets search."""
-        agent = load_agent(re.sub(r":[1-9]\d*", ":2", player), key, **options)
-        return replace(agent, identity=load_agent(player, key, **options).identity)
-
     monkeypatch.setattr(rating, "load_agent", load_with_short_search)
     job, spec = prepare(tmp_path)
     decisions = count()
@@ -89,6 +91,33 @@ def test_strangers_meet_a_champion_and_its_baseline_only_after_a_gain(tmp_path, 
     assert [result and (result.strangers, result.games) for result in results] == expected
     assert done["model"] not in outcome.baseline_strangers
     assert play(spec, lambda: True) == done
+
+
+def test_spare_cores_do_not_change_a_rating(tmp_path, monkeypatch):
+    thread_counts = []
+
+    def count_threads(work, tasks, threads):
+        thread_counts.append(threads)
+        return map_in_threads(work, tasks, threads)
+
+    def play_until_the_end(_opponents, bundled, games, play_chunk, quick):
+        while 2 * sum(play_chunk(bundled)) < games:
+            pass
+        return EloEstimate(elo=2000, margin=50)
+
+    monkeypatch.setattr(rating, "load_agent", load_with_short_search)
+    monkeypatch.setattr(champion_rating, "rate_against_nearest", play_until_the_end)
+    monkeypatch.setattr(rating, "map_in_threads", count_threads)
+    monkeypatch.setattr(rating, "CHUNK_GAMES", 2)
+    baseline = RatingBaseline(sha256=B, **rating_outcome(0, wins=1).model_dump(include=FIGURES))
+    journals = []
+    for cores in "12":
+        monkeypatch.setenv(SPARE_CORES, cores)
+        _, spec = prepare(tmp_path / cores, games=6, baselines=(baseline,), stranger_games=4)
+        assert play(spec)["event"] == "done"
+        journals.append((spec.work / rating.CHUNKS_FILE).read_text().splitlines()[1:])
+    assert journals[0] == journals[1]
+    assert thread_counts[:2] == [2, 2]  # against the bundled net, and then the strangers
 
 
 def play_only_the_bundled_net(_opponents, bundled, _games, play_chunk, quick):
