@@ -49,6 +49,7 @@ from p2p.transport.client.signed_calls import UnreachableError
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
+from ringrift_core.config.settings_sections import SelfplaySettings
 from ringrift_core.errors import RulesError, StorageError
 from tests.support.nodes.in_process_mesh import CLUSTER, node_key
 from tests.support.nodes.lone_node import StubNode
@@ -136,7 +137,8 @@ class InMemoryLeader:
         """`is_released`: commands reach the log as through a voter of version 29547593, which knows no bounds."""
         self.is_released = is_released
         self.at = BEGAN_AT
-        self.settings = Settings(node=NodeSettings(node_id="v"), games=(GAME,))
+        selfplay = SelfplaySettings(minutes_per_job=0.5)  # jobs last seconds here, and training waits for a GPU's turn
+        self.settings = Settings(node=NodeSettings(node_id="v"), games=(GAME,), selfplay=selfplay)
         self.log = InMemoryConsensus(router)
         self.work_max, self.worked = work_max, 0  # calls in one decision: allowed, and the most so far
         self._sequence = 0
