@@ -99,6 +99,8 @@ class _UnconfirmedAuditAlarm:
     opened_at: float
     shard: str | None
     confirmed_by: set[str] = field(default_factory=set)
+    # What each auditor has compared without reaching a verdict. With a large net, a core needs several audits.
+    unfinished: dict[str, AuditCounts] = field(default_factory=dict)
 
 
 @dataclass(slots=True)
@@ -194,17 +196,22 @@ class AuditSchedule:
             if result.invalid or history.chart.is_alarming:
                 history.alarm = _UnconfirmedAuditAlarm(now, result.shard)
                 history.due_at = now
-        elif fault := result.invalid or CheatingTest().find_violation(result.compared):
+            return ""
+
+        compared = history.alarm.unfinished.pop(audit.auditor, AuditCounts()) + result.compared
+        if fault := result.invalid or CheatingTest().find_violation(compared):
             # This was a confirmation, and it has found a fault too.
             history.alarm.confirmed_by.add(audit.auditor)
             history.due_at = now
             if audit.is_by_own_node or len(history.alarm.confirmed_by) >= QUORUM:
                 del self._guests[guest]
                 return fault
-        elif not CusumChart().with_sample(result.compared).is_alarming:
+        elif not CusumChart().with_sample(compared).is_alarming:
             # The large sample has passed, so the alarm was false.
             history.alarm = None
             history.chart = CusumChart()
+        else:
+            history.alarm.unfinished[audit.auditor] = compared
         return ""
 
     def has_open_alarm(self, guest: str) -> bool:
@@ -242,6 +249,7 @@ class AuditSchedule:
             eligible = [
                 peer for peer in peers if peer not in alarm.confirmed_by and self._guests[peer].rows >= TRUSTED_SAMPLES
             ]
+            eligible = [peer for peer in eligible if peer in alarm.unfinished] or eligible
         if eligible or (alarm is not None and now - alarm.opened_at < QUORUM_WAIT_S):
             return eligible
         return rested_own_nodes
@@ -250,6 +258,8 @@ class AuditSchedule:
 def _build_request(guest: str, history: _GuestAuditHistory, now: float) -> AuditRequest:
     oldest = max(0.0, now - HISTORY_S)
     if history.alarm is not None:
+        if history.alarm.unfinished:  # no game may count twice
+            oldest = max(oldest, history.screened_until)
         return AuditRequest(guest=guest, after=oldest, is_confirmation=True, shard=history.alarm.shard)
     share = SCREENED_SHARE if history.rows >= TRUSTED_SAMPLES else 1.0
     return AuditRequest(guest=guest, after=max(oldest, history.screened_until), share=share)

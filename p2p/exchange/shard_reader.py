@@ -5,6 +5,7 @@ The process starts with the first query, and stops after IDLE_S without one.
 
 import asyncio
 import sys
+from collections.abc import Callable
 from contextlib import suppress
 from subprocess import DEVNULL, PIPE
 
@@ -14,6 +15,7 @@ from managers.jobs.local.environment import DEVICES_VAR
 from managers.runtime.child_processes import kill_child, start_child_async
 from managers.runtime.service import Beat, Service
 from ringrift_core.audit.reader_messages import ShardCheckRequest, ShardCheckResponse
+from ringrift_core.config.environment import SPARE_CORES
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import UnreadableError
 
@@ -25,7 +27,9 @@ IDLE_S = 60.0  # outlasts the gaps between the shards of guests, but not the min
 class ShardReaderProcess:
     """Sends one query at a time; `close` or the end of its service ends the process."""
 
-    def __init__(self) -> None:
+    def __init__(self, count_threads: Callable[[], int] = lambda: 1) -> None:
+        """`count_threads` returns on how many threads a new process evaluates nets."""
+        self._count_threads = count_threads
         self._lock = asyncio.Lock()
         self._process: asyncio.subprocess.Process | None = None
         self._queried = asyncio.Event()
@@ -80,9 +84,9 @@ class ShardReaderProcess:
         return response
 
     async def _start_process(self) -> asyncio.subprocess.Process:
-        devices = {DEVICES_VAR: ""}  # the GPUs belong to the node's jobs
+        variables = {DEVICES_VAR: "", SPARE_CORES: str(self._count_threads())}  # the GPUs belong to the node's jobs
         return await start_child_async(
-            COMMAND, is_worker=True, variables=devices, stdin=PIPE, stdout=PIPE, stderr=DEVNULL
+            COMMAND, is_worker=True, variables=variables, stdin=PIPE, stdout=PIPE, stderr=DEVNULL
         )
 
     async def _kill_process(self) -> None:

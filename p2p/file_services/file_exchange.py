@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterator, Mapping, Set
 
 from managers.cluster.download_reports import PendingNetDownload, Receipts
 from managers.deciders.learning.traffic_budgets import should_install_champions
+from managers.deciders.scheduling.job_resources import MATCH_THREADS_MAX
 from managers.jobs.game_counts import GameCountReporter
 from managers.local_node import LocalNode
 from managers.runtime.condition import Condition
@@ -47,7 +48,7 @@ class PeerFileExchange(FileExchangeContext):
         self.game_counter = GameCountReporter(
             node.name, node.folder, self.table, self.policy.may_report_game_count, node.clock
         )
-        self.reader = ShardReaderProcess()
+        self.reader = ShardReaderProcess(self._count_audit_threads)
 
         self._source = VerifyingShardFetcher(self, self.reader)
         self.guest_shards = GuestShardSource(self)
@@ -76,6 +77,13 @@ class PeerFileExchange(FileExchangeContext):
         guests = self.replicator, self.audits
         others = self.models, NetRetention(node), self.parts, self.handover, self.runs, self.reader
         self.services = tuple(part.service for part in (*shards, *guests, *others, self.shared_runs, self.network))
+
+    def _count_audit_threads(self) -> int:
+        """A guest with GPUs audits on its idle cores, which large nets need. An own node uses one."""
+        member = self.node.state.members.get(self.node.name)
+        if member is None or not (member.is_guest and member.gpus):
+            return 1
+        return max(1, min(member.cores // 2, MATCH_THREADS_MAX))
 
     @property
     def handlers(self) -> Handlers:

@@ -194,7 +194,6 @@ def build_forecast(
         notes = (*notes, f"only {len(offers)} of {plan.max_nodes} machines can be rented: {reason}")
     if (wanted := sum(request.max_nodes or 0 for request in plan.machines)) > plan.max_nodes:
         notes = (*notes, f"the entries allow {wanted} machines, but rental.max_nodes is {plan.max_nodes}")
-
     if sum(offer.gpus for offer in offers if offer.provider == runpod.NAME) > runpod.FIRST_TIER_GPUS:
         notes = (*notes, f"a new Runpod account may run only {runpod.FIRST_TIER_GPUS} GPUs; more need a higher tier")
 

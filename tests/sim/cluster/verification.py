@@ -8,7 +8,9 @@ import numpy as np
 from managers.audit.schedule import AuditAssignment, AuditResult, AuditSchedule
 from managers.audit.time_budget import new_verification_budget, verification_time_limit_s
 from managers.deciders.learning.promotion_controller import PromotionBlocker
+from managers.deciders.scheduling.job_resources import MATCH_THREADS_MAX
 from managers.jobs.spec_builder import GPU_PACK_S
+from managers.machine.gpu_rates import CORE_SEARCH, core_position_s, evaluations_per_sample
 from managers.promotion.gauntlet_verifier import VERIFYING
 from managers.state.records.learners import Learner, NetRecord
 from managers.state.records.tasks import GauntletOutcome, GauntletTask
@@ -16,6 +18,7 @@ from p2p.exchange.audits.auditor import SCREENED_SHARDS_MIN
 from ringrift_core.audit import gauntlet
 from ringrift_core.audit.cheat_detection import AuditCounts, CheatingTest
 from ringrift_core.selfplay.spool import PACK_S
+from ringrift_core.training.stages import TRAINED
 from tests.sim.cluster.machine_speeds import relative_game_cost
 from tests.sim.cluster.shards import Shard
 
@@ -140,7 +143,8 @@ class Verification:
                 return AuditResult(invalid="it does not replay"), took_s
             sim.nets.fetch(auditor, shard.game, shard.net)
             left = shard.games
-            while games := min(BATCH_GAMES, wanted, left):
+            batch = min(BATCH_GAMES, ceil(request.time_limit_s / 4 / self._audit_s(auditor, shard)))
+            while games := min(batch, wanted, left):
                 counts += self._rng.multinomial(ROWS_PER_GAME * games, ODDS[shard.fault])
                 rows, left, wanted = rows + ROWS_PER_GAME * games, left - games, wanted - games
                 took_s += self._search(auditor, shard, games)
@@ -148,9 +152,16 @@ class Verification:
                     wanted = 0
         return AuditResult(compared=_compare(counts, rows)), took_s
 
+    def _audit_s(self, auditor: "FakeNode", shard: Shard) -> float:
+        """The time to search the last samples of one game twice. That threads speed up the net linearly is assumed."""
+        positions = 2 * ROWS_PER_GAME * evaluations_per_sample(shard.game) * shard.sims / TRAINED.sims
+        threads = max(1, min(auditor.cores // 2, MATCH_THREADS_MAX)) if auditor.is_guest and auditor.gpus else 1
+        net_s = core_position_s(shard.game, self._sim.world.net_size(shard.net)) - CORE_SEARCH.value
+        return max(1.0, positions) * (CORE_SEARCH.value + net_s / threads)
+
     def _search(self, auditor: "FakeNode", shard: Shard, games: int) -> float:
         """Search some games again on a core, and return the time that it takes."""
-        cpu_s = games * self._cpu_s_per_game(shard.game, shard.net, shard.sims)
+        cpu_s = games * self._audit_s(auditor, shard)
         if auditor is self._sim.owner:
             self._sim.load.modelled_s["auditing"] += cpu_s
         return cpu_s

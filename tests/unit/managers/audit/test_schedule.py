@@ -153,6 +153,17 @@ def test_two_trusted_guests_confirm_a_fault_at_once():
     assert {audit.auditor for audit in fleet.audits if audit.request.is_confirmation} == fleet.guests - {FIRST}
 
 
+@pytest.mark.parametrize("count", [1, 5])
+def test_an_auditor_that_is_too_slow_to_prove_a_fault_at_once_adds_up_new_games(count):
+    too_few = AuditResult(compared=AuditCounts(choices=(5, 35), rows=60))
+    fleet = Fleet(count).run(2 * INTERVAL_S, lambda _: HONEST)
+    fleet.run(20 * INTERVAL_S, lambda audit: too_few if audit.request.guest == FIRST else HONEST)
+    assert fleet.stopped == {FIRST}
+    first, second, *_ = confirmations = [audit for audit in fleet.audits if audit.request.is_confirmation]
+    assert second.request.after == first.started_at
+    assert len({audit.auditor for audit in confirmations}) == min(count, 2)
+
+
 def test_a_false_alarm_is_forgotten():
     audits = Audits()
     requests = [audits.finish(result, INTERVAL_S)[0] for result in (FAULTY, HONEST, HONEST, HONEST)]
