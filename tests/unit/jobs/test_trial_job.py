@@ -70,7 +70,7 @@ def test_trials_play_different_openings(blocks):
 @pytest.fixture
 def scripted(monkeypatch):
     """A trial whose first variant trains longest and wins every game, and whose second variant diverges."""
-    script = SimpleNamespace(windows=[], openings=[], renewals=[], stop_in=None)
+    script = SimpleNamespace(windows=[], openings=[], stop_in=None)
 
     def train_on_rank(arm, _rank, emit, _stopped, window):
         script.windows.append((arm.out.name, window))
@@ -86,12 +86,10 @@ def scripted(monkeypatch):
         beat()
         return SimpleNamespace(blocks=lambda: [0, 0, len(openings)])
 
-    lease = SimpleNamespace(renew=lambda: script.renewals.append(len(script.openings)))
     monkeypatch.setattr(training, "train_on_rank", train_on_rank)
     monkeypatch.setattr(experiment_trial, "read_window", lambda path: path.parent.name)
     monkeypatch.setattr(experiment_trial, "build_player_and_evaluator", lambda name, *_: (name, None))
     monkeypatch.setattr(experiment_trial, "play_match", play_match)
-    monkeypatch.setattr(experiment_trial, "GpuPriorityLease", lambda: lease)
     monkeypatch.setattr(experiment_trial, "CHUNK_BLOCKS", 3)
     arms = {"base": (8, 16), "longest": (4, 64), "diverging": (2, 16)}
     runs = [spec("data", name, steps=steps, batch=batch) for name, (steps, batch) in arms.items()]
@@ -105,7 +103,6 @@ def test_the_longest_run_chooses_the_window_and_a_diverged_variant_forfeits(scri
     assert reports.count({"event": "window"}) == 3
     assert (reports[-1]["counts"], reports[-1]["diverged"]) == ([[0, 0, 4], [4, 0, 0]], [2])
     assert scripted.openings == list(choose_openings(scripted.trial))
-    assert scripted.renewals == [3, 4]
 
 
 def test_progress_counts_each_run_and_each_match_as_one_stage(scripted):
