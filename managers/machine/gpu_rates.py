@@ -32,9 +32,24 @@ CORE_SELFPLAY = Rate(222, "samples/s of selfplay on one core", "measured on Zen 
 # Fitted to `ringrift bench selfplay` with nano and micro, and to benchmarks.board_costs on all boards, within a third.
 CORE_SEARCH = Rate(80e-6, "s of a core to search a position", "fitted to measurements on a Xeon and Zen 3")
 CORE_NET = Rate(1e11, "multiplications/s of a net on one core", "fitted to the same measurements")
+MATCH_SEARCH = Rate(220e-6, "s per position of a match, outside the net", "measured in ratings on a busy host")
+GAUNTLET_CORES = Rate(8, "cores on which a gauntlet searches", "assumed: its parts are processes")
+RATING_CORES = Rate(3, "cores on which a rating searches", "assumed: its four threads share the GIL")
 GPU_CORES = Rate(3, "cores that a playing GPU needs", "assumed: one each to drive it, to write and for the node")
 SAMPLE_BYTES = Rate(29, "bytes of a sample in a shard", "measured on 256 games of `expert`")
-RATES = (SELFPLAY, TRAINING, SHORTEST_STEP, CORE_SELFPLAY, CORE_SEARCH, CORE_NET, GPU_CORES, SAMPLE_BYTES)
+RATES = (
+    SELFPLAY,
+    TRAINING,
+    SHORTEST_STEP,
+    CORE_SELFPLAY,
+    CORE_SEARCH,
+    CORE_NET,
+    MATCH_SEARCH,
+    GAUNTLET_CORES,
+    RATING_CORES,
+    GPU_CORES,
+    SAMPLE_BYTES,
+)
 
 # Measured with two players by benchmarks.board_costs; roughly on the large boards.
 EVALUATIONS_PER_SAMPLE = {"square8": 29, "hex8": 37, "square19": 47, "hexagonal": 64}
@@ -94,7 +109,7 @@ def training_draws_per_s(game: str, size: str) -> float:
 
 
 def core_position_s(game: str, size: str) -> float:
-    """Estimate the time in which one core searches and evaluates a position, as in a match."""
+    """Estimate the time in which one core searches and evaluates a position, as in an audit."""
     return CORE_SEARCH.value + inference_multiplications(game, size) / CORE_NET.value
 
 

@@ -16,7 +16,7 @@ from ringrift_core.units import GB, HOUR_S
 
 READING_S = 180.0  # time between two readings of a machine's counters
 INSTALL_GB = 4.0  # downloaded once: the image, and PyTorch with its CUDA libraries
-# Each way, as simulated at assumed GPU speeds by tests/sim/budget_nights.py: 0.2 with one game, and 0.3 with twelve.
+# Each way, as simulated at assumed GPU speeds by tests/sim/budget_nights.py, whose nights have 0.2 to 0.5.
 EXPECTED_GB_PER_HOUR = 0.3
 SHARD_BYTES_S = 30_000  # second copies of games
 BUDGETED_GB_PER_HOUR = (PLAYER_BYTES_S + HELPER_BYTES_S + RUN_COPY_BYTES_S + SHARD_BYTES_S) * HOUR_S / GB

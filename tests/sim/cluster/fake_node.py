@@ -16,6 +16,7 @@ from managers.deciders.scheduling.job_resources import MATCH_KINDS, MATCH_THREAD
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.jobs.game_counts import report_interval_s
 from managers.jobs.progress_summary import JobProgress, ProgressMetrics
+from managers.machine import gpu_rates
 from managers.machine.gpu_rates import CORE_SEARCH, core_position_s
 from managers.state.cluster_state import CommandResult
 from managers.state.commands import (
@@ -56,8 +57,7 @@ if TYPE_CHECKING:
 
 SHARD_S = 30.0  # between two shards of an own node
 MATCH_STEP_S = 120.0  # between two updates of a match's speed
-MATCH_SEARCH_S = 220e-6  # per position, outside the net; ratings on a busy host took 176 (hex8) and 266 us (square19)
-SEARCH_CORES_MAX = {"gauntlet": 8, "rating": 3}  # parts are processes; the four threads of a rating share the GIL
+SEARCH_CORES_MAX = {"gauntlet": gpu_rates.GAUNTLET_CORES.value, "rating": gpu_rates.RATING_CORES.value}
 PLENTY = 1000 * GB  # of memory
 
 
@@ -297,11 +297,13 @@ class FakeNode:
         net_s = core_position_s(work.game, work.size) - CORE_SEARCH.value
         member = self.sim.state.members.get(self.name)
         if member is None or not self.gpus:
-            return 1 / (MATCH_SEARCH_S + net_s)
+            return 1 / (gpu_rates.MATCH_SEARCH.value + net_s)
         spare_cores = self.cores - SelfplayScheduler(self.sim.settings).reserved_cores(member)
         matches = sum(attempt.job.kind in MATCH_KINDS for attempt in self.running.values())
         cores = min(MATCH_THREADS_MAX, max(1.0, spare_cores / matches))
-        return 1 / (MATCH_SEARCH_S / min(cores, search_cores_max) + net_s / min(cores, 2 * search_cores_max))
+        return 1 / (
+            gpu_rates.MATCH_SEARCH.value / min(cores, search_cores_max) + net_s / min(cores, 2 * search_cores_max)
+        )
 
     def _advance(self, attempt: JobAttempt, phases: Iterator[float]) -> None:
         if (seconds := next(phases, None)) is None:
