@@ -8,7 +8,7 @@ when its provider's listings have confirmed that the machine is gone. What chang
 """
 
 from enum import StrEnum
-from typing import Annotated
+from typing import Annotated, Self
 
 from pydantic import Field, model_validator
 
@@ -273,6 +273,17 @@ class GameUsage(StateRecord):
     dollars: dict[str, Dollars]  # by game, without idle machines and traffic
 
 
+class FolderIdentity(StateRecord):
+    """What tells a folder from a copy of it."""
+
+    location: str  # host and path
+    inode: int
+
+    def is_copy_of(self, other: Self) -> bool:
+        """Both must differ: renaming changes only the location, and some file systems renumber their inodes."""
+        return self.location != other.location and self.inode != other.inode
+
+
 class Ledger(StateRecord):
     """Everything that a cluster has rented."""
 
@@ -315,7 +326,7 @@ class Ledger(StateRecord):
     fleet: Annotated[str, Field(pattern="^([0-9a-f]{8})?$")] = ""  # replaces `cluster` in names, after a restore
     earlier_fleets: dict[str, Time] = Field(default_factory=dict)  # those of restored backups, and since when
     ends_earlier_fleets: bool = False  # `end_all_at` also applies to their machines
-    folder_inode: int = 0  # of the folder in which the renter keeps this file; a copy of that folder has another
+    folder: FolderIdentity | None = None  # of the folder in which the renter keeps this file
 
     @model_validator(mode="before")
     @classmethod

@@ -1,9 +1,10 @@
 """LedgerFile: the ledger of rented machines on the disk of a node."""
 
 import asyncio
+import platform
 from pathlib import Path
 
-from managers.rental.ledger import Ledger
+from managers.rental.ledger import FolderIdentity, Ledger
 from managers.rental.ledger_storage import read_ledger, write_ledger
 from ringrift_core.storage import make_folder
 
@@ -18,10 +19,12 @@ class LedgerFile:
         """Return the stored ledger, or None if there is none. Raise StorageError if it is damaged."""
         return await asyncio.to_thread(read_ledger, self._path)
 
-    async def read_folder_inode(self) -> int:
-        """Return what tells the file's folder from a copy of it."""
-        await asyncio.to_thread(make_folder, self._path.parent)
-        return (await asyncio.to_thread(self._path.parent.stat)).st_ino
+    async def identify_folder(self) -> FolderIdentity:
+        """Describe the folder of the file, which is created if it is missing."""
+        folder = self._path.parent
+        await asyncio.to_thread(make_folder, folder)
+        status = await asyncio.to_thread(folder.stat)
+        return FolderIdentity(location=f"{platform.node()}:{folder}", inode=status.st_ino)
 
     async def write(self, ledger: Ledger) -> None:
         """Store a ledger durably. Raise StorageError if that fails."""

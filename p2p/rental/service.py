@@ -20,7 +20,7 @@ from managers.rental import cost_report
 from managers.rental.actions import explain_runaway_cost_risk
 from managers.rental.cost_report import BudgetChangeRequest, CostReport, build_cost_report, is_all_destroyed
 from managers.rental.deadlines import assume_deadlines
-from managers.rental.ledger import Ledger
+from managers.rental.ledger import FolderIdentity, Ledger
 from managers.rental.ledger_storage import BYTES_MAX
 from managers.rental.ledger_updates import (
     RenterRoleGrant,
@@ -107,7 +107,7 @@ class RentalService:
         self._providers: dict[str, Provider] = {}
         self._saved_ledger = Ledger(cluster=node.state.cluster_id[:8] or "0" * 8, node=node.name)
         self._started_since_boot_s = seconds_since_boot()
-        self._folder_inode = 0
+        self._folder: FolderIdentity | None = None
         self._read_error = ""  # why the stored ledger was discarded
         self._plan_conflicts: list[str] = []  # fields of the plan in the settings that did not take effect
         self._wakes = set[asyncio.Event]()  # setting these makes the services run at once
@@ -121,8 +121,8 @@ class RentalService:
 
     async def __aenter__(self) -> Self:
         self._saved_ledger = ledger = await self._load_ledger()
-        self._folder_inode = await self._file.read_folder_inode()
-        if ledger.node == self._node.name and ledger.folder_inode not in {0, self._folder_inode}:
+        self._folder = await self._file.identify_folder()
+        if ledger.node == self._node.name and ledger.folder and self._folder.is_copy_of(ledger.folder):
             logger.warning("this data folder is a copy, so it leaves the rented machines of its original alone")
             self._saved_ledger = build_restored_ledger(ledger, SpendingHistory(), ledger.cluster, self._node.clock())
         if self._keys and self._settings.source is None:
@@ -267,7 +267,7 @@ class RentalService:
         ledger = take_over_ledger(self._saved_ledger, grant, settings.plan, self._node.clock(), settings.lag_seconds)
         if before is not None and before.node != self._node.name:
             ledger = assume_deadlines(ledger, settings, renewed_at=before.until - LEASE_S)
-        ledger = replace(ledger, folder_inode=self._folder_inode)
+        ledger = replace(ledger, folder=self._folder)
         self._plan_conflicts = find_plan_differences(settings.plan, ledger.plan)
         cluster = self._create_cluster_adapter()
         order = partial(self._build_order, cluster)

@@ -68,8 +68,8 @@ def test_a_service_that_restarts_keeps_its_machines_and_its_budget(cluster, owne
 def test_a_copy_of_the_data_folder_leaves_the_machines_of_the_original_alone(cluster, owner):
     machines = owner.market.existing()
     cluster.kill("a")
-    original = (cluster.folder / "a").rename(cluster.folder / "original")
-    shutil.copytree(original, cluster.folder / "a", ignore=shutil.ignore_patterns("*.sock"))
+    shutil.copytree(cluster.folder / "a", cluster.folder / "copy" / "a")
+    cluster.folder /= "copy"
     owner.rent()
     time.sleep(10)
     assert "EarlierMachines" in [condition["reason"] for condition in cluster.request("a")["conditions"]]

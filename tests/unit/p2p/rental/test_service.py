@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from managers.rental.cost_report import BudgetChangeRequest, CostReport
-from managers.rental.ledger import Ledger
+from managers.rental.ledger import FolderIdentity, Ledger
 from managers.rental.provider import ProviderError
 from managers.rental.traffic_costs import TrafficCostMeter, TrafficPrice
 from managers.runtime.condition import ConditionRegistry
@@ -285,8 +285,8 @@ class Owner:
     async def write(self, ledger):
         self.stored = ledger
 
-    async def read_folder_inode(self):
-        return 1
+    async def identify_folder(self):
+        return FolderIdentity(location="here", inode=1)
 
     async def drain(self, _node):
         return SimpleNamespace(done=True)
