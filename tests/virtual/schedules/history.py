@@ -17,6 +17,7 @@ class History:
     def __init__(self, cluster):
         self.violations = {}  # used as an ordered set
         self.checks = [self._check_fences, self._check_time]  # each takes (before, command, after)
+        self.sole_voter_ahead_s = 0.0  # how far the clock of an only voter was ahead when it started
         self._cluster = cluster
         self._changes = defaultdict(set)  # by cluster and seq, from all nodes
         self._accepted_at = {}  # the seq of each command, by its cluster, client and number
@@ -78,5 +79,5 @@ class History:
 
     def _check_time(self, before, _command, after):
         ahead_s = after.now - self._cluster.scheduler.true_time()
-        if after.now > before.now and ahead_s > CLOCK_AHEAD_S:
+        if after.now > before.now and ahead_s > CLOCK_AHEAD_S + self.sole_voter_ahead_s:
             yield "a wrong clock has moved the state's time"

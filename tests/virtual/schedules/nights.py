@@ -141,6 +141,8 @@ class NightSchedule(Schedule):
 
     def start_node(self, name):
         if name == OWNER:
+            ahead_s = self.cluster.scheduler.clocks[OWNER].ahead_s
+            self.history.sole_voter_ahead_s = max(self.history.sole_voter_ahead_s, ahead_s)
             self.night.rent(self.budget, *GAMES, *self.settings, environment=self._environment)
         else:
             self.night.machines.restart_node(name)
