@@ -130,7 +130,7 @@ def reconcile_with_listing(
     by_id = {rental.machine_id: rental for rental in recorded}
     by_name = {rental.name: rental for rental in recorded if not rental.machine_id}
     prefixes = ledger.managed_prefixes
-    own_machines = [machine for machine in machines if machine.name.startswith(prefixes)]
+    own_machines = [machine for machine in machines if machine.name.startswith(prefixes) or machine.machine_id in by_id]
     rentals = dict(ledger.rentals)
     for machine in own_machines:
         rental = by_id.get(machine.machine_id) or by_name.pop(machine.name, None)
@@ -151,8 +151,8 @@ def reconcile_with_listing(
     ]
     ledger = ledger.with_rentals(*(_mark_unlisted(rental, requested_at, lag_s) for rental in unlisted))
 
-    earlier_prefixes = () if len(prefixes) > 1 else ledger.earlier_prefixes
-    earlier_machines = [machine for machine in machines if machine.name.startswith(earlier_prefixes)]
+    foreign_machines = [machine for machine in machines if machine.machine_id not in listed_ids]
+    earlier_machines = [machine for machine in foreign_machines if machine.name.startswith(ledger.earlier_prefixes)]
     ledger = _record_earlier_machines(ledger, earlier_machines, requested_at)
 
     account = ledger.account_status(provider)
@@ -161,7 +161,7 @@ def reconcile_with_listing(
         listed_at=requested_at,
         clean_since=0.0 if own_machines else account.clean_since or requested_at,
         trouble="",
-        other_machines=list_other_machines(machines, prefixes),
+        other_machines=list_other_machines(foreign_machines),
         earlier_machines=len(earlier_machines),
     )
     return ledger.with_account(provider, account)

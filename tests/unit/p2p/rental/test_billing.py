@@ -279,3 +279,20 @@ async def test_the_machines_of_a_lost_cluster_are_counted_and_end_at_their_deadl
     await copy.run(15)
     assert_books_are_true(copy)
     assert list(copy.renter.conditions()) == []
+
+
+@threadless
+async def test_earlier_machines_that_are_being_ended_count_once_if_a_budget_is_confirmed_meanwhile():
+    world = World()
+    original = await Owner(world).run(5)
+    copy = await Owner(world, restore(original, original.ledger)).run(2)
+    world.market.script("destroy", CallFault.BROKEN, CallFault.BROKEN)
+    copy.renter.ledger = apply_budget_request(copy.ledger, BudgetChangeRequest(end_all=True), world.now)
+    await copy.renter.manage_machines()
+    assert len(copy.ledger.rentals) == len(world.market.existing()) == 2
+
+    copy.renter.ledger = apply_budget_request(copy.ledger, BudgetChangeRequest(max_nodes=0), world.now)
+    await copy.run(15)
+    assert not world.market.existing()
+    assert len(copy.ledger.past_machines) == 2
+    assert_books_are_true(copy)
