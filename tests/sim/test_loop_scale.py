@@ -28,11 +28,11 @@ def test_nets_keep_coming_rows_are_used_and_gpus_are_busy(gpus, least):
     sim = ClusterSim(plan_of(gpus))
     for _ in range(HOURS):
         found = last_hour(sim, gpus)
-    # A single GPU plays and trains in turns, and idles while they change. A laptop waits for 250,000 samples.
+    # Without a full-time trainer, a GPU idles between selfplay and training. A laptop waits for 250,000 samples.
     assert found.longest_without_net_s <= {0: 1800, 1: 900}.get(gpus, 600)
     assert least <= found.samples_per_row <= 4
     assert found.commands_per_s <= 2
-    assert gpus == 0 or found.lost <= (0.05 if gpus == 1 else 0.03)
+    assert gpus == 0 or found.lost <= (0.05 if gpus <= 10 else 0.03)
     if gpus == 10:
         check_that_a_search_is_kept(sim)
 

@@ -599,6 +599,8 @@ def view_of(state: ClusterState) -> Plain:
     for game in GAMES:
         learner = dict(shown(state.learner(game)))
         learner.pop("history", None)  # no command depends on it; see learning/test_training_curves.py
+        spans = learner.pop("game_spans", ())
+        assert sum(span["games"] for span in spans) == state.learner(game).total_data.games
         learners[game] = {**learner, "nets": list(learner["nets"].items()), "blocked": list(learner["blocked"])}
     jobs, answered = shown(state.jobs), state.answered.items()
     return {
