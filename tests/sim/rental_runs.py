@@ -16,6 +16,7 @@ from dataclasses import replace
 from managers.rental.deadlines import first_deadline
 from managers.rental.provider import MachineLaunchSpec
 from managers.rental.traffic_costs import UNREPORTED_GB_PER_HOUR, TrafficCostMeter, TrafficPrice
+from managers.state.commands import HaltAll, ResumeAll
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from ringrift_core.config.schema import Settings
 from tests.clouds.account import Account
@@ -98,7 +99,7 @@ async def watch(fleet: SimulatedFleet, until_t: float, process: "asyncio.Task[No
         wait_s = min(20.0, max(0.001, until_t - sim.t))
         await (asyncio.wait([process], timeout=wait_s) if process else asyncio.sleep(wait_s))
         if fleet.rng.random() < 0.005:
-            (sim.resume if sim.state.halt else sim.halt)()
+            sim.people.propose(ResumeAll(by="people") if sim.state.halt else HaltAll(by="people", reason="a look"))
         fleet.check()
         if process and fleet.renter.ledger.rentals:
             assert fleet.now() - max(began, fleet.renter.ledger.charged_at) < UNWATCHED_S, "nobody watches the budget"
