@@ -210,7 +210,9 @@ class _RatingMatches:
 
         `matches` is by the names of their two players.
         """
-        chunks = [(names, it.series, bounds) for names, it in matches.items() for bounds in it.next_chunks(games_max)]
+        chunks = [
+            (names, match.series, bounds) for names, match in matches.items() for bounds in match.next_chunks(games_max)
+        ]
         chunks = chunks[: min(spare_core_count(), CHUNK_THREADS_MAX)]
         if len(chunks) < 2 or any(series.stored_games(*bounds) for _, series, bounds in chunks):
             return

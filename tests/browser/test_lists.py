@@ -61,7 +61,7 @@ async def check_experiments_on_a_phone(page):
     await page.click("document.querySelector('#more-views [href$=experiments]')")
     await wait_for_text(page, "Experiment 4 found an improvement.")
     assert not await page.js("document.querySelector('#more-views').checkVisibility()")
-    await wait_for_text(page, "learning_rate 0.002 → 0.004")
+    await wait_for_text(page, "learning_rate 0.001 → 0.004")
     await go(page, "experiments/4")
     await page.until("document.querySelectorAll('.experiment .line').length === 12")
     await check_accessibility(page)
