@@ -1,6 +1,5 @@
 """Precision and threads of a run: what is allowed, timed, and chosen."""
 
-from contextlib import contextmanager
 from types import SimpleNamespace
 
 import pytest
@@ -184,21 +183,13 @@ def test_a_choice_of_either_precision_or_threads_is_measured(tmp_path, monkeypat
     assert (tuned.precision, tuned.threads) == chosen
 
 
-@pytest.mark.parametrize(
-    ("device", "expected"), [("cpu", [1, "quiet", 8]), ("cuda", [8, "wait", 8, "wait", "quiet", 8, "wait"])]
-)
-def test_other_jobs_pause_only_after_the_warm_up_and_a_gpu_is_waited_for(monkeypatch, device, expected):
+@pytest.mark.parametrize(("device", "expected"), [("cpu", [1, 8]), ("cuda", [8, "wait", 8, "wait", 8, "wait"])])
+def test_steps_are_timed_after_a_warm_up_and_a_gpu_is_waited_for(monkeypatch, device, expected):
     events = []
     threads = []
-
-    @contextmanager
-    def quiet():
-        events.append("quiet")
-        yield
-
     monkeypatch.setattr(autotune, "Trainer", lambda *_, **__: SimpleNamespace(step=lambda rows, _: events.append(rows)))
     monkeypatch.setattr(autotune, "measure_throughput", lambda once, *_, **__: once())
     monkeypatch.setattr(autotune.cuda_devices, "synchronize", lambda _: events.append("wait"))
     monkeypatch.setattr(torch, "set_num_threads", threads.append)
-    TrainingStepBenchmark(None, torch.device(device), 256, lambda rows: (rows, None), quiet).time_steps("fp32", 3, 8)
+    TrainingStepBenchmark(None, torch.device(device), 256, lambda rows: (rows, None)).time_steps("fp32", 3, 8)
     assert (events, threads) == (expected, [3])

@@ -143,7 +143,7 @@ REFUSED = {
     "set node.cores=2": "restart that node with --set node.cores=VALUE",
     "set training=2": "is a section",
     "set seed=": "has no value",
-    "set seed=010": "without a leading 0",
+    "set seed=0x10": "seed",
     "set seed=1 seed=2": "given twice",
     "set games=[[a]]": "invalid value",
     "set training.learning_rate=.nan": "training.learning_rate",

@@ -81,12 +81,12 @@ def test_the_only_machine_that_may_judge_also_judges_its_own_nets(cluster: State
     assert takers(cluster, job, TrustPolicy.from_settings(build_settings(jobs={"judged_by": "own"}))) == {OWN}
 
 
-def test_an_own_machine_with_a_gpu_leaves_its_nets_only_to_another_one_with_a_gpu():
+def test_an_own_machine_with_a_gpu_leaves_its_nets_to_any_other_since_matches_use_cores():
     cluster = StateBuilder("a")
     cluster.join("gpu", gpus=1)
     cluster.join("laptop")
     job = gauntlet_of_a_net_made_by(cluster, "gpu")
-    assert takers(cluster, job) == {"gpu", "laptop"}
+    assert takers(cluster, job) == {"laptop"}
     cluster.join("another", gpus=1)
     assert takers(cluster, job) == {"laptop", "another"}
 
