@@ -16,11 +16,11 @@ from tests.forkserver.plugin import COST_LINE
 
 ROOT = Path(__file__).parents[2]
 TABLE = Path(__file__).with_name("costs.csv")
-FAST_CPU_S = 0.16  # per case
+FAST_CPU_S = 0.1  # per case
 FAST_WALL_S = 3.0  # per case; a test that only waits still occupies a worker
 LISTED_CPU_S = 0.2  # a fast function that costs less has no line of its own
 COMPARED_LINES_MIN = 15  # to tell a slower host from slower tests
-BUDGETS_CPU_S = {"fast": 360, "slow": 1700}  # in the table's seconds; docs/measurements.md relates them to a host
+BUDGETS_CPU_S = {"fast": 260, "slow": 1800}  # in the table's seconds; docs/measurements.md relates them to a host
 # Fast whatever they cost, so that `make test` also runs real processes
 SMOKE_TESTS = frozenset(
     {
@@ -40,8 +40,6 @@ WIRING_FILES = frozenset(
         "tests/virtual/test_cluster_settings.py",
         "tests/virtual/test_conditions.py",
         "tests/virtual/test_member_lifecycle.py",
-        "tests/virtual/test_node_faults.py",
-        "tests/virtual/test_services.py",
         "tests/virtual/test_tokens.py",
         "tests/virtual/test_upgrade.py",
     }

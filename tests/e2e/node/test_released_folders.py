@@ -118,8 +118,8 @@ def test_a_cluster_of_one_goes_on_learning(folders: Path):
     """Its champion plays the next games."""
     shards = folders / "one" / "data" / "shards" / GAME
     command = [str(BIN / "ringrift"), "loop", "--data-dir", str(folders / "one"), "--game", GAME, "--json"]
-    command += ["--cores", "1", "--minutes", "4", "--set", "node.port=0", *SETTINGS]
-    command += ["--set", "evaluation.rating_games=2"]  # the champion is rated first, on the only core
+    command += ["--cores", "2", "--minutes", "4", "--set", "node.port=0", *SETTINGS]
+    command += ["--set", "evaluation.rating_games=2"]  # the champion is rated on the other core
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as loop:
         assert loop.stdout is not None
         told = next((line for line in loop.stdout if json.loads(line)["event"] in {"data_counted", "ended"}), "")
