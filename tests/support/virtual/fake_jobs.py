@@ -215,7 +215,7 @@ class FakeJob:
         samples = spec.steps * spec.batch + (parent_record.samples_total if parent_record else 0)
         size = spec.size or strengths.net_size(parent)
         net = self._jobs.register_net(self.node.folder, spec.game, parent, size, samples)
-        if self._jobs.follows_curve:
+        if self._jobs.follows_curve and self._task is not None:  # a distillation has none
             strengths.record_training(net.sha256, self._task)
         return {**net.model_dump(), "rows": self._jobs.pace.shard_samples, "steps": spec.steps, "validation": {}}
 
