@@ -34,6 +34,7 @@ shift 3
 exec chroot "$top" "$@"
 """
 PROGRAMS = f"{Path(sys.executable).parent}:{sys.base_prefix}/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+IMAGE_PATH = "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"  # in the official Python images
 GRACE_S = 10.0  # between the signal to end and the kill
 
 

@@ -26,9 +26,10 @@ from p2p.rental.network.tunnels import SshTunnels
 from p2p.rental.source_package import build_source_package
 from p2p.transport.client.unix_socket import request_json
 from ringrift_core.config.environment import copy_environment
+from tests.clouds.container import IMAGE_PATH
 from tests.soak.harness.laptop import LAPTOP, LaptopNetwork, TunnelledMachines
 from tests.soak.harness.rented_machines import FIXED
-from tests.soak.rented_from_node import SYSTEM_PATH, make_debian
+from tests.soak.rented_from_node import make_debian
 from tests.soak.servers import hindered, hosts
 from tests.tidy import ROOT
 
@@ -72,7 +73,7 @@ def make_offline_debian(folder):
     (root / "ringrift.tar.gz").write_bytes(build_source_package().archive)
     variables = {name: value for name, value in copy_environment().items() if name.startswith(("PIP_", "SSL_"))}
     subprocess.run(
-        ["chroot", root, "sh", "-ec", DOWNLOAD], env=variables | {"PATH": SYSTEM_PATH, "PIP_FIND_LINKS": ""}, check=True
+        ["chroot", root, "sh", "-ec", DOWNLOAD], env=variables | {"PATH": IMAGE_PATH, "PIP_FIND_LINKS": ""}, check=True
     )
     return root
 

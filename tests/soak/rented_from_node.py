@@ -23,7 +23,7 @@ from time import monotonic
 from p2p.rental.source_package import build_source_package, compile_ptx_files
 from ringrift_core.config.environment import cache_dir, copy_environment
 from ringrift_core.config.rental_section import DEFAULT_IMAGE
-from tests.clouds.container import PROGRAMS, Container
+from tests.clouds.container import IMAGE_PATH, PROGRAMS, Container
 from tests.clouds.market import Host, StartBehavior
 from tests.clouds.provider_server import KEY, own_key
 from tests.soak.harness.debian_root import make_debian_root
@@ -32,8 +32,7 @@ from tests.soak.rented_budget import SelfEndingHosts
 from tests.support.system.ports import free_ports
 
 INSTALL_S = 2400.0
-SYSTEM_PATH = "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-PYTHON_PATH = f"{sys.base_prefix}/bin:{SYSTEM_PATH}"  # has Python, but not RingRift
+PYTHON_PATH = f"{sys.base_prefix}/bin:{IMAGE_PATH}"  # has Python, but not RingRift
 NETWORK_FILES = ("etc/resolv.conf", "etc/hosts", "etc/ssl/certs/ca-certificates.crt")  # to reach this machine's index
 # Stands in front of the real program. A node crashes after this many seconds, and at once at every later start.
 CRASHING_NODE = """#!/bin/sh
@@ -131,7 +130,7 @@ async def plays(folder: Path, provider: str) -> None:
     root = make_debian(folder)
     async with ContainerMachines(folder, [Host("h1")], provider, SelfEndingHosts()) as cloud:
         cloud.root = root
-        cloud.fault = Fault((), path=SYSTEM_PATH)
+        cloud.fault = Fault((), path=IMAGE_PATH)
         cloud.settings = (*(setting for setting in FIXED if "disable_local_tasks" not in setting), "node.cores=1")
         times = {"start_minutes": INSTALL_S / 60, "lag_seconds": 60}
         owner = Owner(folder / "owner", cloud, budget_dollars=5.0, max_nodes=1, **times)

@@ -7,7 +7,6 @@
 The hosts reach nothing but each other, so what a machine installs must already be in its root.
 """
 
-import os
 import shutil
 import sys
 from dataclasses import replace
@@ -16,7 +15,7 @@ from pathlib import Path
 from managers.rental.provider import SSH_PORT
 from p2p.rental.own_machine import URL
 from ringrift_core.config.environment import cache_dir
-from tests.clouds.container import PROGRAMS, Container
+from tests.clouds.container import IMAGE_PATH, PROGRAMS, Container
 from tests.clouds.market import Host
 from tests.soak.harness.rented_hosts import HOME, PORT, NamespaceHosts
 from tests.soak.harness.rented_machines import Owner, RentedMachines
@@ -77,7 +76,7 @@ class TunnelledMachines(RentedMachines):
         order = replace(machine.order, environment=variables)
         folder = self.folder / machine.order.name
         if self.roots:
-            container = Container(folder, "vast", machine.machine_id, order, os.defpath + ":/sbin", self.roots.pop(0))
+            container = Container(folder, "vast", machine.machine_id, order, IMAGE_PATH, self.roots.pop(0))
         else:
             container = Container(folder, "vast", machine.machine_id, order, f"/workspace:{PROGRAMS}")
             (container.volume / "apt-get").write_text(INSTALL_SSHD)
