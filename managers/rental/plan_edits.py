@@ -92,7 +92,7 @@ def apply_budget_at_start(
 
 def close_rental(ledger: Ledger, now: float) -> Ledger:
     """End renting because a person is leaving the command that began it."""
-    if not ledger.is_exhausted:
+    if not (ledger.is_exhausted or ledger.end_all_at):
         ledger = ledger.with_end(RentalEndCause.INTERRUPTED, "the rent command was interrupted", now)
     return replace(ledger, is_closed=True)
 

@@ -11,6 +11,7 @@ import typer
 from managers.rental.cost_report import CostReport, build_stored_cost_report
 from managers.rental.ledger import MACHINE_PREFIX, Ledger, RentalPhase
 from managers.rental.provider import ProviderError
+from managers.report.text_format import count_with_noun
 from p2p.cli.rental.rental_costs import format_other_machines
 from p2p.cli.target_node import NodeTarget, call_node, parse_response
 from p2p.rental.ledger_file import LedgerFile
@@ -126,7 +127,7 @@ def _fetch_costs(target: NodeTarget) -> CostReport:
 
 
 def _describe_progress(costs: CostReport) -> str:
-    text = f"{len(costs.machines)} machines are not yet confirmed destroyed"
+    text = f"{count_with_noun(len(costs.machines), 'machine')} not yet confirmed destroyed"
     return f"{text} ({'; '.join(costs.troubles)})" if costs.is_listing_failing else text
 
 

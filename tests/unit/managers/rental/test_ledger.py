@@ -30,3 +30,4 @@ def test_resuming_repeats_the_proofs_that_failed_or_were_cut_short():
 def test_leaving_the_command_does_not_replace_the_reason_for_the_end():
     assert close_rental(build_ledger().with_end(RentalEndCause.NO_GAINS, "", 1), NOW).end.cause == "no_gains"
     assert close_rental(build_ledger(exhausted_budget=10), NOW).end is None
+    assert close_rental(build_ledger(end_all_at=1), NOW).end is None
