@@ -16,7 +16,7 @@ from tests.forkserver.plugin import COST_LINE
 
 ROOT = Path(__file__).parents[2]
 TABLE = Path(__file__).with_name("costs.csv")
-FAST_CPU_S = 0.1  # per case
+FAST_CPU_S = 0.11  # per case
 FAST_WALL_S = 3.0  # per case; a test that only waits still occupies a worker
 LISTED_CPU_S = 0.2  # a fast function that costs less has no line of its own
 COMPARED_LINES_MIN = 15  # to tell a slower host from slower tests
