@@ -82,12 +82,18 @@ async def ends(
 until = partial(waiting.until, limit_s=WAIT_S, poll_s=0.005)
 
 
+def is_settled(a: End, b: End) -> bool:
+    """If both dial, the second connection may replace the first, whose frames in flight are lost."""
+    is_connected = all(end.links._live and not end.links._accepting for end in (a, b))
+    return is_connected and dialler_at(a) == dialler_at(b)
+
+
 def test_two_voters_connect_whichever_can_dial():
     async def run(first_dials: bool, second_dials: bool) -> None:
         async with ends(A, B) as (a, b):
             a.links.set_peers([b.peer() if first_dials else b.nowhere()])
             b.links.set_peers([a.peer() if second_dials else a.nowhere()])
-            await until(lambda: a.links.connected_peers == (B,) and b.links.connected_peers == (A,))
+            await until(lambda: is_settled(a, b))
             assert a.links.send(B, b"there")
             await until(lambda: (A, b"there") in b.told.heard)
             assert b.links.send(A, b"x" * 3_000_000)
