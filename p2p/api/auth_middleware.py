@@ -281,8 +281,7 @@ async def _authenticate(
     if envelopes:
         return await _authenticate_signature(auth, request, route, envelopes[0])
 
-    cookie_key = session_cookie_name(request)
-    cookie = request.cookies.get(cookie_key)
+    cookie = read_session_cookie(request)
     if bearers:
         try:
             grant = await _authenticate_bearer(auth, request[PEER], route, parse_bearer_token(bearers[0]))
@@ -301,7 +300,7 @@ async def _authenticate(
     grant = auth.sessions.authenticate(cookie, auth.monotonic())
     if grant is None:
         refusal = Refusal("session_over", 401, "the session has ended; start a new one with POST /session")
-        raise RequestRefusedError(refusal, CHALLENGE, end_cookie=cookie_key)
+        raise RequestRefusedError(refusal, CHALLENGE, end_cookie=session_cookie_name(request))
     return replace(grant, is_valid=lambda: auth.sessions.authenticate(cookie, auth.monotonic()) is not None)
 
 
@@ -368,7 +367,7 @@ def identify_caller(auth: AuthDependencies, request: web.Request) -> Principal:
     if has_credential or request[PAGE] is PageOriginKind.FOREIGN:
         return request[PRINCIPAL]
 
-    session = auth.sessions.authenticate(request.cookies.get(session_cookie_name(request), ""), auth.monotonic())
+    session = auth.sessions.authenticate(read_session_cookie(request) or "", auth.monotonic())
     if session is not None:
         return session.principal
 
@@ -381,6 +380,16 @@ def identify_caller(auth: AuthDependencies, request: web.Request) -> Principal:
 def session_cookie_name(request: web.Request) -> str:
     """Return the name of this node's session cookie, which depends on the port that the request came to."""
     return cookie_name(request[PEER].own_port)
+
+
+def read_session_cookie(request: web.Request) -> str | None:
+    """Return the value of this node's session cookie, if the request has one.
+
+    Browsers end a cookie at the next semicolon. In `request.cookies`, another cookie's open quote would swallow ours.
+    """
+    prefix = f"{session_cookie_name(request)}="
+    cookies = (cookie.strip() for header in request.headers.getall("Cookie", ()) for cookie in header.split(";"))
+    return next((cookie.removeprefix(prefix) for cookie in cookies if cookie.startswith(prefix)), None)
 
 
 def cookie_path(peer: ConnectionEndpoints) -> str:

@@ -45,7 +45,7 @@ def login_session_handlers(gate: auth_middleware.AuthDependencies, chance: Calla
         caller = auth_middleware.identify_caller(gate, request)
         name = NOBODY if caller is Principal.ANYBODY else caller.value
         permissions = tuple(permission for permission, principals in PERMISSIONS.items() if caller in principals)
-        cookie = request.cookies.get(auth_middleware.session_cookie_name(request), "")
+        cookie = auth_middleware.read_session_cookie(request) or ""
         signed_in = gate.sessions.authenticate(cookie, gate.monotonic()) is not None
         response = json_response(WhoAmIResponse(principal=name, may=permissions, signed_in=signed_in))
         response.headers["Cache-Control"] = "no-store"
@@ -53,7 +53,7 @@ def login_session_handlers(gate: auth_middleware.AuthDependencies, chance: Calla
 
     async def logout(request: web.Request) -> web.Response:
         name = auth_middleware.session_cookie_name(request)
-        ended = gate.sessions.revoke(request.cookies.get(name, ""))
+        ended = gate.sessions.revoke(auth_middleware.read_session_cookie(request) or "")
         response = json_response(LogoutResponse(ended=ended))
         response.del_cookie(name, path=auth_middleware.cookie_path(request[auth_middleware.PEER]))
         return response

@@ -42,12 +42,16 @@ def test_a_token_is_told_by_its_rank_and_a_wrong_one_is_refused():
     run_with_client(build_server_parts(FakeFacade(), credentials=TOKENS), use)
 
 
-def test_a_session_counts_until_it_ends():
+def test_a_session_counts_among_other_cookies_until_it_ends():
     async def use(client: Client) -> None:
         begun = await client.post("/session", json={"token": ADMIN})
         cookie = begun.headers["Set-Cookie"].partition(";")[0]
         assert await told(client, **OUTSIDE, Cookie=cookie) == ("admin", ALL)
-        assert (await client.delete("/session", headers={"Cookie": cookie})).status == 200
+        client.session.cookie_jar.clear()  # or the client rewrites the header
+        among_others = f'note="unclosed; {cookie}; height=6"'
+        assert (await client.get("/admin/daemons", headers={**OUTSIDE, "Cookie": among_others})).status == 200
+        assert await told(client, **OUTSIDE, Cookie=among_others) == ("admin", ALL)
+        assert (await client.delete("/session", headers={"Cookie": among_others})).status == 200
         assert await told(client, **OUTSIDE, Cookie=cookie) == ("nobody", [])
 
     run_with_client(build_server_parts(FakeFacade(), credentials=TOKENS), use)
