@@ -51,25 +51,26 @@ def load_net(path: str | Path, game: str | None = None) -> Net:
     return load_checkpoint(Path(path).expanduser(), key).net
 
 
-def save_net(net: Net, path: str | Path) -> str:
+def save_net(net: torch.nn.Module, path: str | Path) -> str:
     """Write a checkpoint that all commands accept, and return its SHA-256."""
     metadata = CheckpointMetadata(version=0, trained_at=datetime.now(UTC).isoformat(timespec="seconds"))
-    return save_checkpoint(Path(path).expanduser(), net, metadata)
+    return save_checkpoint(Path(path).expanduser(), _unwrap(net), metadata)
 
 
-def create_player(net: Net, sims: int = NET_SIMS, *, seed: int = 0) -> Player:
+def create_player(net: torch.nn.Module, sims: int = NET_SIMS, *, seed: int = 0) -> Player:
     """Create a player that searches with a copy of a net, so that further training does not change it."""
     if not 0 < sims <= SIMS_MAX:
         raise InvalidArgumentError(f"a search needs 1 to {SIMS_MAX} simulations, not {sims}")
-    evaluator = make_evaluator(deepcopy(net), next(net.parameters()).device)
+    evaluator = make_evaluator(deepcopy(_unwrap(net)), next(net.parameters()).device)
     return SearchPlayer(f"net:{sims}", evaluator, sims, np.random.default_rng(seed))
 
 
-def encode(net: Net, positions: Samples | GameBatch) -> NetInputs:
+def encode(net: torch.nn.Module, positions: Samples | GameBatch) -> NetInputs:
     """Encode positions as the argument for `net(...)`, on the net's device.
 
     Raises InvalidArgumentError for positions of another game.
     """
+    net = _unwrap(net)
     board = Board.of(net.key.board_type)
     states = positions.states.copy()  # kernels take writable arrays only
     if states.shape[1] != state_length(board, net.key.players):
@@ -81,12 +82,20 @@ def encode(net: Net, positions: Samples | GameBatch) -> NetInputs:
     return NetInputs.of(arrays, next(net.parameters()).device)
 
 
-def evaluate(net: Net, position: Game) -> Prediction:
+def evaluate(net: torch.nn.Module, position: Game) -> Prediction:
     """Return the net's policy and win probabilities. Raises RulesError if the game is over."""
     if position.over:
         raise RulesError("the game is over, so there is nothing to evaluate")
     with torch.no_grad():
-        outputs = net(encode(net, GameBatch.of(position)))
+        outputs = _unwrap(net)(encode(net, GameBatch.of(position)))
     policy = dict(zip(position.legal_decisions(), outputs.logits.softmax(0).tolist(), strict=True))
     win_by_seat = outputs.win[0].softmax(0).roll(position.player - 1)  # the net lists the player to move first
     return Prediction(policy, win_by_seat.tolist())
+
+
+def _unwrap(module: torch.nn.Module) -> Net:
+    """Return a net, or the net inside a wrapper such as `DataParallel` or that of `torch.compile`."""
+    nets = [part for part in module.modules() if isinstance(part, Net)]
+    if len(nets) != 1:
+        raise InvalidArgumentError(f"pass a net or a wrapper of one net; this {type(module).__name__} has {len(nets)}")
+    return nets[0]

@@ -5,6 +5,7 @@ import sys
 
 import numpy as np
 import pytest
+import torch
 
 import ringrift
 from ringrift_core.nn.net_evaluator import NetEvaluator
@@ -47,6 +48,14 @@ def test_a_saved_net_predicts_what_the_search_sees(tmp_path):
     for other in ("hex8_2p", "square8_3p"):
         with pytest.raises(ringrift.RulesError, match="another game"):
             ringrift.evaluate(net, ringrift.Game.start(other))
+
+
+def test_a_wrapped_net_is_saved_without_its_wrapper(tmp_path):
+    net = ringrift.new_net("hex8_2p", "1x16")
+    ringrift.save_net(torch.nn.DataParallel(net), tmp_path / "net.pth")
+    assert torch.equal(ringrift.load_net(tmp_path / "net.pth").hidden.weight, net.hidden.weight.cpu())
+    with pytest.raises(ringrift.RingriftError, match="has 0"):
+        ringrift.save_net(torch.nn.Identity(), tmp_path / "net.pth")
 
 
 def test_a_match_is_reproducible_and_the_last_player_fills_the_seats():
