@@ -115,7 +115,8 @@ class ChampionCache:
         player = ServedPlayer.model_validate_json(unwrap_worker_response(await self._workers.load_champion(file)))
         self._champions[file.game] = LoadedChampion(player, file)
         self._errors.pop(file.game, None)
-        logger.info("the champion of %s is v%s (%s)", file.game, player.version, file.sha256[:12])
+        name = self.ratings.get(file.sha256, player).bundled_name or f"v{player.version}"
+        logger.info("the champion of %s is %s (%s)", file.game, name, file.sha256[:12])
 
     async def restore(self) -> None:
         """Load the copies that an earlier run has saved."""

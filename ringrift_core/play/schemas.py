@@ -177,6 +177,12 @@ class PlayerRating(PlayApiModel):
     # or a person has promoted it without one.
     approved_by: Literal["gate", "owner"] | None = None
 
+    @property
+    def bundled_name(self) -> str | None:
+        """The name of an untouched bundled net, such as expert-v3. Its version only counts its makers' runs."""
+        result = self.vs_bundled
+        return result.opponent if result is not None and result.is_bundled_net else None
+
 
 class OpponentRow(PlayerRating):
     """An opponent."""

@@ -64,9 +64,7 @@ class DifficultyTier:
             return TierNet(EXPERT_V1)
         if champion is None or not may_replace_bundled_net(champion):
             return TierNet(EXPERT)
-        result = champion.vs_bundled
-        bundled_name = result.opponent if result is not None and result.is_bundled_net else None
-        return TierNet(CHAMPION, champion.sha256, bundled_name)
+        return TierNet(CHAMPION, champion.sha256, champion.bundled_name)
 
 
 def may_replace_bundled_net(rating: PlayerRating) -> bool:

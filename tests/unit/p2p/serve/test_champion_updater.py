@@ -32,6 +32,7 @@ from p2p.serve.champion_sources import (
 )
 from p2p.serve.champion_updater import DEADLINE_S, ChampionUpdater
 from ringrift_core.commands.net import create_net_file
+from ringrift_core.evaluation.ratings.estimates import BundledNetResult
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.play.schemas import PlayerRating
@@ -55,7 +56,7 @@ class FakeWorkers:
     async def load_champion(self, file: ChampionCheckpoint) -> WorkerHttpResponse:
         if file.content == b"bad":
             return WorkerHttpResponse(503, b'{"message": "its outputs are not finite", "code": ""}')
-        return WorkerHttpResponse(200, json.dumps({"name": "champion", "sha256": file.sha256}).encode())
+        return WorkerHttpResponse(200, json.dumps({"name": "champion", "sha256": file.sha256, "version": 88}).encode())
 
 
 class Server:
@@ -161,6 +162,18 @@ def test_a_node_plays_with_its_champion_and_a_follower_copies_each_one(tmp_path:
             assert "cut off from its cluster" in fresh.updater.problem
 
     asyncio.run(run())
+
+
+@pytest.mark.parametrize(
+    ("result", "name"), [(BundledNetResult.for_bundled_net("expert-v3", 2), "expert-v3"), (bundled_result(60), "v88")]
+)
+@threadless
+async def test_the_log_calls_a_bundled_net_by_its_name(tmp_path, caplog, result, name):
+    champions = ChampionCache(tmp_path, FakeWorkers())
+    champions.add_ratings({"a" * 64: PlayerRating(vs_bundled=result)})
+    with caplog.at_level("INFO"):
+        await champions.activate_champion(ChampionCheckpoint(GAME, "a" * 64, b"good"))
+    assert caplog.messages == [f"the champion of {GAME} is {name} (aaaaaaaaaaaa)"]
 
 
 @pytest.mark.parametrize(
