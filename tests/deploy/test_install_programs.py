@@ -1,5 +1,6 @@
 """deploy/install_programs.sh: which builds of PyTorch it takes. A script stands for the Python that would install."""
 
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -49,3 +50,10 @@ def test_without_a_gpu_pytorch_comes_without_cuda(tmp_path: Path):
 def test_what_is_right_already_is_taken_as_it_is(tmp_path: Path, build, version, there):
     """With a GPU; where pip finds the build for CPUs by itself; where PyTorch is there already."""
     assert len(installed(tmp_path, build, version, there)) == 1
+
+
+def test_the_manual_installs_into_the_environment_of_make_as_make_does():
+    """Otherwise a copy replaces the editable installation, and `make` no longer runs the checkout's code."""
+    assert "install_programs.sh $(VENV) --editable . " in (ROOT / "Makefile").read_text()
+    manual = "".join(page.read_text() for page in (ROOT / "docs/guide").glob("*.md"))
+    assert set(re.findall(r"install_programs\.sh \.venv (\S+)", manual)) == {"--editable"}

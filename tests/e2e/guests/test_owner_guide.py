@@ -31,7 +31,8 @@ from tests.support.system.waiting import DEADLINE_S, wait_until
 from tests.tidy import ROOT
 
 GUIDE = ROOT / "docs/guide/stronger-players.md"
-INSTALLATION = ["deploy/install_programs.sh .venv .", ". .venv/bin/activate"]  # The test's environment replaces these.
+# The test's environment replaces these.
+INSTALLATION = ["deploy/install_programs.sh .venv --editable .", ". .venv/bin/activate"]
 DATA = Path("data")
 SERVER_FOLDER = "/srv/champions"
 
