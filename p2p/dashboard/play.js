@@ -48,12 +48,13 @@ function Gone({ id, node }) {
     <p class="s">It was discarded, or it was started on another node.</p><a class="b p" href="#games/new">Start a new game</a></section>`;
 }
 
-function Failure({ error }) {
+function Failure({ error, onRetry }) {
   const element = useRef(null);
   useLayoutEffect(() => {
     element.current.scrollIntoView({ block: 'nearest' });
   }, [error.message]);
-  return html`<p class="error" role="alert" ref=${element}>${error.message}</p>`;
+  return html`<p class="error" role="alert" ref=${element}>${error.message}
+    ${onRetry && html` <button class="b" onClick=${onRetry}>Retry</button>`}</p>`;
 }
 
 /** The computer's advice step by step, or the button that asks for it. */
@@ -159,7 +160,7 @@ export function Play({ place: [id], status, say }) {
             <button class="b sp" disabled=${game.thinking} onClick=${() => askToResign(played)}>Resign</button>`}
       <//>
       ${game.legal.length > 0 && html`<${Notation} legal=${game.legal} onPlay=${play} />`}
-      ${error && html`<${Failure} error=${error} />`}
+      ${error && html`<${Failure} error=${error} onRetry=${played.retry} />`}
     </section>
     <aside class="beside">
       <${SeatPanel} game=${game} names=${names} standing=${standing} values=${advice?.values} />

@@ -49,7 +49,8 @@ export function usePlayed(id) {
     } catch (problem) {
       const error = asRefusal(problem);
       await catchUp();
-      setFailure({ error, changes: NO_RESPONSE.includes(error.status) ? game.changes : latest.current.changes });
+      if (NO_RESPONSE.includes(error.status)) setFailure({ error, changes: game.changes, retry: () => attempt(action) });
+      else setFailure({ error, changes: latest.current.changes });
       return false;
     }
   };
@@ -83,6 +84,8 @@ export function usePlayed(id) {
       clearTimeout(timer);
     };
   }, [path, isWaiting, hasEnded]);
-  const error = pollError ?? (failure && failure.changes === game?.changes ? failure.error : null);
-  return { game, error, again: catchUp, play, change, post, attempt, once };
+  const shownFailure = failure?.changes === game?.changes ? failure : null;
+  const error = pollError ?? shownFailure?.error ?? null;
+  const retry = shownFailure?.retry ?? (pollError && catchUp); // null if the node has refused the action
+  return { game, error, again: catchUp, retry, play, change, post, attempt, once };
 }

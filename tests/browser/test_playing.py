@@ -20,6 +20,12 @@ LOSE_A_RESPONSE = """{ const real = fetch; window.fetch = (url, options) => real
   window.fetch = real;
   throw new TypeError('lost');
 }) }"""
+# The next action does not reach the node.
+DROP_A_REQUEST = """{ const real = fetch; window.fetch = async (url, options) => {
+  if (options.method !== 'POST') return real(url, options);
+  window.fetch = real;
+  throw new TypeError('offline');
+} }"""
 
 
 def computer(name):
@@ -88,6 +94,14 @@ async def catch_up(page, prepared):
     sessions.play(session, "P 2,2 1")
     await page.until(f"{has_stack('2,2')} && !{has_stack('0,1')} && !{has_stack('0,0')}")
     page.ignore_errors("status of 40")
+
+    # An action that does not reach the node is sent again by Retry.
+    await page.js(DROP_A_REQUEST)
+    await page.click(button("Undo move"))
+    await page.until(button("Retry"))
+    assert await page.js(has_stack("2,2"))
+    await page.click(button("Retry"))
+    await page.until(f"!{has_stack('2,2')} && !{button('Retry')}")
 
     await go(page, "games/new")
     prepared.is_silent = True
