@@ -265,22 +265,19 @@ def run_and_display_cluster(spec: "LocalClusterSpec", folder: Path, *, plain: bo
             display.show_message(f"to query a node: SSL_CERT_FILE={certificate} {command}")
         result = asyncio.run(run_cluster(spec, display))
 
-    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
-    files = list_champion_files(spec, result)
-    cpu_s = usage.ru_utime + usage.ru_stime
     if as_json:
+        usage = resource.getrusage(resource.RUSAGE_CHILDREN)
         line = FinalJsonLine(
             code=result.code,
             reached=result.reached,
             seconds=result.seconds,
-            cpu_s=cpu_s,
-            files=files,
+            cpu_s=usage.ru_utime + usage.ru_stime,
+            files=list_champion_files(spec, result),
             vs_bundled=result.view.bundled_results,
         )
         typer.echo(line.model_dump_json())
     else:
-        took = format_short_duration(result.seconds)
-        typer.echo(f"took {took}, and {format_short_duration(cpu_s)} of CPU time across all processes")
+        typer.echo(f"took {format_short_duration(result.seconds)}")
         print_ending(load_stored_settings(spec.plans[0].folder))
     return result.code
 

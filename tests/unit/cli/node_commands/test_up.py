@@ -145,7 +145,7 @@ def test_up_shares_the_cores_and_says_where_the_cluster_is(cli, clusters, tmp_pa
     dashboard, activity, duration = result.stdout.splitlines()
     assert "http://127.0.0.1:9000/dashboard" in dashboard
     assert activity.startswith("training hex8_3p on 3 nodes in")
-    assert "34 s of CPU time" in duration
+    assert duration == "took 60 s", "only the summary that follows gives compute time"
     assert "node.node_id\nnote: node-9 is left over" in result.stderr
 
 
