@@ -91,7 +91,7 @@ def describe_event(event: Event) -> str:
     publisher = event.event_id.rpartition("/")[0].partition("/")[0]
     is_about_publisher = event.type in NODE_EVENT_TYPES and getattr(event, "node_id", None) in {None, publisher}
     if isinstance(event, catalog.ConditionEvent):
-        is_about_publisher |= text.removeprefix("Resolved: ").startswith(f"{publisher}: ")
+        is_about_publisher = event.node_id == publisher  # its summary names that node
 
     text = EXTRA_PERIOD.sub("", text.replace("`", '"'))
     game = getattr(event, "config_key", None)

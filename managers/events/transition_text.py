@@ -17,7 +17,6 @@ from managers.state.records.rating_lookups import result_against_bundled
 from managers.state.records.settings import SettingsChangeSource, SettingsRevision
 from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.evaluation.ratings.estimates import format_elo
-from ringrift_core.registry.promotion_policy import FORCED_PREFIX
 
 WeightedText = tuple[Importance, str]
 
@@ -169,7 +168,7 @@ def _describe_promotion(learner: Learner) -> WeightedText:
         return "outcome", f"starting from the bundled net{elo}: {reign.reason}"
     champion = f"new champion {format_net_name(learner, reign.sha256)}{elo}"
     if reign.kind == "manual":
-        return "outcome", f"{champion}, promoted without a gauntlet ({reign.reason.removeprefix(FORCED_PREFIX)})"
+        return "outcome", f"{champion}, promoted without a gauntlet ({reign.reason})"
     return "outcome", f"{champion}: {reign.reason}"
 
 

@@ -16,7 +16,6 @@ from managers.state.cluster_state import ClusterState
 from managers.state.records.learners import Learner, NetRecord, NetStatus
 from managers.state.records.tasks import GauntletTask
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.registry.promotion_policy import FORCED_PREFIX
 
 DIGITS = 12  # a ticket number uses this many digits of a digest, so that JavaScript keeps it exact
 NUMBER_MIN = 16**DIGITS
@@ -51,8 +50,7 @@ def _rebuild_request(state: ClusterState, learner: Learner, net: NetRecord) -> P
     path = model_path_for_digest(net.sha256)
     promotions = [reign for reign in learner.reigns if reign.sha256 == net.sha256 and reign.kind != "rollback"]
     if net.status is NetStatus.PROMOTED and promotions and promotions[-1].kind == "manual":
-        reason = promotions[-1].reason.removeprefix(FORCED_PREFIX)
-        return PromotionRequest.from_key(key, path, force=True, reason=reason)
+        return PromotionRequest.from_key(key, path, force=True, reason=promotions[-1].reason)
 
     active_jobs = state.jobs.active_for_game(learner.game, "gauntlet")
     finished_job = state.jobs.find_finished_gauntlet(net.sha256, net.gauntlet)

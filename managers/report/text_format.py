@@ -82,11 +82,6 @@ def as_sentence(text: str, name: str = "") -> str:
     return add_period(upper_first(text) if first_word.isalpha() and first_word != name else text)
 
 
-def name_node(node: str, text: str) -> str:
-    """Turn a text about a node into a sentence that begins with its name, once."""
-    return add_period(text if text.startswith((f"{node} ", f"{node}:")) else f"{node}: {text}")
-
-
 def format_short_duration(seconds: float) -> str:
     """Return a duration as a short text, in seconds, minutes or hours."""
     if seconds < 90:

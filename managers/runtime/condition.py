@@ -136,6 +136,17 @@ OUTAGE_TYPES = frozenset(
     {ConditionType.NODE_DOWN, ConditionType.QUORUM_AT_RISK, ConditionType.QUORUM_LOST, ConditionType.NO_COMPUTE}
 )
 
+# The message of these types names the affected node.
+NODE_NAMING_TYPES = frozenset(
+    {
+        ConditionType.NODE_DOWN,
+        ConditionType.NODE_FAILING,
+        ConditionType.NODE_UNSCHEDULABLE,
+        ConditionType.GPU_DEGRADED,
+        ConditionType.IMPLAUSIBLE_DATA,
+    }
+)
+
 ConditionKey = tuple[ConditionType, str, str, str]  # type, node, game, subject
 
 
@@ -174,6 +185,14 @@ class Condition(StateRecord):
     def summary(self) -> str:
         """The message, its detail and the remedy in one line."""
         return join_clauses(self.message, self.detail, self.remedy)
+
+    @property
+    def message_with_node(self) -> str:
+        """The message of a condition about a node, with that node's name. Forwarded text always follows its sender."""
+        if self.forwarded and self.type is ConditionType.NODE_FAILING:
+            return f"{self.node}: it is failing."
+        is_named = self.type in NODE_NAMING_TYPES and not self.forwarded
+        return self.message if is_named else f"{self.node}: {self.message}"
 
     @property
     def needs_attention(self) -> bool:

@@ -65,7 +65,7 @@ class LiveSettings:
             return ()
         node = self.local.node.node_id
         key, reason = min(unusable.items())
-        text = f"{node} is ignoring cluster settings that its release cannot use: {', '.join(unusable)}"
+        text = f"the release of {node} cannot use these cluster settings, so it ignores them: {', '.join(unusable)}"
         remedy = f"upgrade {node}, or run `ringrift config unset {key}`. Defaults apply until then ({reason})"
         return (Condition(type=ConditionType.SETTINGS_UNUSABLE, message=text, remedy=remedy, node=node),)
 

@@ -5,7 +5,7 @@ from itertools import dropwhile
 from typing import Literal
 
 from managers.runtime.condition import Condition, ConditionType, Severity
-from managers.state.records.learners import SKIPPED_GAUNTLET, Learner
+from managers.state.records.learners import Learner
 from managers.state.records.rating_lookups import last_old_scale_elo, result_against_bundled
 from ringrift_core.play.schemas import PlayerRating
 from ringrift_core.players.ladder import list_rated_experts
@@ -82,7 +82,7 @@ def _find_approval(learner: Learner, sha256: str) -> Literal["gate", "owner"] | 
     """Return what speaks for a champion that has no rating."""
     promotions = {reign.sha256: reign for reign in learner.reigns if reign.kind != "rollback"}
     reign = promotions.get(sha256)
-    if reign is not None and reign.kind == "manual" and reign.reason != SKIPPED_GAUNTLET:
+    if reign is not None and reign.kind == "manual" and not reign.is_automatic:
         return "owner"
 
     # Follow the gauntlets back. Each promotion is taken only once, because a net can be champion twice.

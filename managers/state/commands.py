@@ -332,6 +332,7 @@ class Promote(StateRecord):
     reason: Text
     restarts_training: bool = optional_field(default=False)  # selfplay and training continue from this net
     bundled: BundledNet | None = optional_field(None)  # set for the bundled net; implies `restarts_training`
+    is_automatic: bool = optional_field(default=False)  # as in Reign
 
 
 class RollBack(StateRecord):

@@ -36,7 +36,7 @@ from p2p.auth.token_credentials import (
     has_bearer_scheme,
     parse_bearer_token,
 )
-from p2p.transport.client.errors import NO_PATH
+from p2p.transport.client.errors import MISSING_ROUTE
 from p2p.transport.client.signed_calls import WRONG_NODE_CODES
 from p2p.transport.request_source import ConnectionEndpoints, ConnectionLocality, classify_connection, is_ip_address
 from p2p.transport.server.connection_acceptor import record_connection_auth
@@ -66,6 +66,7 @@ HEALTH_PATHS = frozenset({"/health", "/livez", "/readyz"})
 BODY_S = 60.0  # time limit for receiving a whole request body; nginx waits this long for its clients
 CHALLENGE = {"WWW-Authenticate": 'Bearer realm="ringrift"'}
 BODY_ERROR_CODES = {408: "slow_body", 413: "too_large", 415: "encoded_body"}  # other statuses get bad_body
+NO_PATH = "there is no such path"
 NEEDS_TOKEN = "authentication required: Authorization: Bearer TOKEN"  # noqa: S105 - a message
 SET_ADMIN_TOKEN = f"; requests through a proxy always need a token, so start the node with {ADMIN_VARIABLE}"
 USE_HTTP_1_1 = "; HTTP/1.0 counts as coming through a proxy, so programs on the node's machine should use HTTP/1.1"
@@ -88,7 +89,7 @@ class AuthDependencies:
     token_folder: Path | None = None  # the data folder, if the admin token in it is this node's
     cluster: ClusterTokenVerifier = field(default_factory=ClusterTokenVerifier)  # checks cluster-wide tokens
     public_url: str | None = None  # where a proxy serves this port; then no TCP connection counts as local
-    no_handler_message: Callable[[], str] = lambda: NO_PATH  # the error text for a known route that has no handler here
+    no_handler_message: Callable[[], str] | None = None  # explains why a known route has no handler here
 
 
 class RequestRefusedError(RequestError):
@@ -264,7 +265,9 @@ def _match_route(auth: AuthDependencies, request: web.Request) -> Route:
     if route is None and methods:
         allow = {"Allow": ",".join(methods)}
         raise _refusal_error("method_not_allowed", 405, f"this path accepts only {', '.join(methods)}", allow)
-    raise _refusal_error("not_found", 404, NO_PATH if route is None else auth.no_handler_message())
+    if route is not None and auth.no_handler_message is not None:
+        raise _refusal_error("not_found", 404, auth.no_handler_message())
+    raise RequestRefusedError(Refusal("not_found", 404, NO_PATH, MISSING_ROUTE))
 
 
 async def _authenticate(

@@ -79,25 +79,23 @@ function placeOf({ type, payload }) {
   return payload.config_key ? `models/${payload.config_key}` : null;
 }
 
-/** A text with the name of each net before its digest, as in the other views. The node may have named it already. */
-const named = (text, versions) =>
-  text.replace(/v\d+ \(([0-9a-f]{10})\)|(?<!\()\b[0-9a-f]{10}\b/g, (match, afterVersion) => {
-    const digest = afterVersion ?? match;
-    return versions.get(digest) ? `${versions.get(digest)} (${digest})` : match;
-  });
+/** The name of the net that an event is about, as in the other views. A promotion's own text has it. */
+const netNameOf = ({ type, payload }, names) =>
+  type !== 'MODEL_PROMOTED' && names.get(payload.to_sha256 ?? payload.model_sha256 ?? payload.model_id);
 
-function Row({ row, times, versions }) {
+function Row({ row, times, names }) {
   if (row.gap) return html`<tr class="group"><td colspan="3">Some events before <${Ago} at=${row.timestamp}
     /> are missing.</td></tr>`;
-  const text = named(row.text ?? '', versions) || capital(row.type.toLowerCase().replaceAll('_', ' '));
+  const text = row.text || capital(row.type.toLowerCase().replaceAll('_', ' '));
   const place = placeOf(row);
+  const notes = [netNameOf(row, names), times > 1 && `${num(times)} times`].filter(Boolean);
   return html`<tr>
     <td class="s nw time"><time
       datetime=${new Date(row.timestamp * 1000).toISOString()}>${clock(row.timestamp)}</time></td>
     <td class="level"><${Sign} level=${{ trouble: 'warn', outcome: 'outcome' }[row.weight] ?? 'step'}
       label=${row.weight === 'trouble' ? 'Problem' : null} /></td>
-    <td class="wy">${place ? html`<a href="#${place}">${text}</a>` : text}${times > 1 && html` <span
-      class="t f">${num(times)} times</span>`}</td>
+    <td class="wy">${place ? html`<a href="#${place}">${text}</a>` : text}${notes.length > 0 && html` <span
+      class="t f">${notes.join(' · ')}</span>`}</td>
   </tr>`;
 }
 
@@ -109,8 +107,8 @@ export function Events() {
   const [limit, setLimit] = useState(SHOWN);
   const history = useHistory(withSteps ? 'outcome,trouble,step' : 'outcome,trouble');
   const models = useAnswer('models', 20).data?.models;
-  const versions = useMemo(() => new Map((models ?? []).filter((it) => it.name || it.version)
-    .map((it) => [it.sha256.slice(0, 10), modelName(it)])), [models]);
+  const netNames = useMemo(() => new Map((models ?? []).filter((it) => it.name || it.version)
+    .map((it) => [it.sha256, modelName(it)])), [models]);
   const isLoaded = history.rows !== null;
   useEffect(() => {
     if (isLoaded) keepSeen(now());
@@ -138,7 +136,7 @@ export function Events() {
     ${lines.length > 0
       ? html`<section
       class="panel rows events"><table><tbody>${lines.slice(0, limit).map(({ row, times }) => html`<${Row}
-      key=${row.event_id} row=${row} times=${times} versions=${versions} />`)}</tbody></table></section>`
+      key=${row.event_id} row=${row} times=${times} names=${netNames} />`)}</tbody></table></section>`
       : html`<p class="wait f">${wanted ? 'No matching events.' : 'Nothing to show yet.'}</p>`}
     ${lines.length > limit && html`<button class="b q" onClick=${() => setLimit(limit + SHOWN)}>Show older events</button>`}`;
 }

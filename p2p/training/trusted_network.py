@@ -50,7 +50,7 @@ class TrustedAddressReporter:
         except TrainingError as error:
             remedy = "make it the first address of an interface, such as a VLAN or a WireGuard interface"
             kind = ConditionType.SHARED_TRAINING_DEGRADED
-            text = f"{name} cannot share runs: {error}"
+            text = f"runs cannot be shared with {name}: {error}"
             self.conditions = (Condition(type=kind, message=text, remedy=remedy, node=name),)
             return ""
 
@@ -74,7 +74,7 @@ def duplicate_address_conditions(own: Member, members: Iterable[Member]) -> Iter
             yield Condition(
                 type=ConditionType.SHARED_TRAINING_DEGRADED,
                 reason="DuplicateAddress",
-                message=f"{own.node} and {other.node} both use {own.trusted_address}, so they cannot share runs",
+                message=f"runs cannot be shared, because {own.node} and {other.node} both use {own.trusted_address}",
                 remedy="narrow training.trusted_network to the network between the machines",
                 node=own.node,
             )

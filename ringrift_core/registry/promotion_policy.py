@@ -26,7 +26,6 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import BUILT_IN_PLAYERS, NET_SIMS, UNIFORM_DIGEST
 
 ROUNDING = 1e-9  # tolerance for shares and rates that another machine computed
-FORCED_PREFIX = "forced: "  # precedes the user's reason for a forced promotion
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +93,7 @@ class PromotionPolicy:
         refusal = _find_state_conflict(key, candidate, rules_digest, present)
         return PromotionDecision(
             promoted=refusal is None,
-            reason=refusal or f"{FORCED_PREFIX}{reason}",
+            reason=refusal or reason,
             kind=PromotionKind.MANUAL,
             key=key,
             candidate=candidate,

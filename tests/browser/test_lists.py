@@ -17,13 +17,16 @@ async def search(page, text, selector, count):
 async def check_events(page, cluster):
     response = cluster.on_events("", {})
     champion = next(net for net in cluster.on_models("", {}).models if net.role == "champion")
-    rated = f"v{champion.version} ({champion.sha256[:10]}) was rated."
-    texts = ("rate = 0.3.", "rate = 0.001.", "Run `doctor`.", "Run `doctor`.", rated, champion.sha256[:10])
+    rated = f"{champion.sha256[:10]} was rated."
+    texts = ("rate = 0.3.", "rate = 0.001.", "Run `doctor`.", "Run `doctor`.")
     events = [response.events[0].model_copy(update={"text": text, "event_id": text}) for text in texts]
+    payload = {"model_sha256": champion.sha256}
+    events.append(response.events[0].model_copy(update={"text": rated, "type": "CHAMPION_RATED", "payload": payload}))
     cluster.on_events = lambda _name, _query: response.model_copy(update={"events": tuple(events)})
     await go(page, "events")
-    await page.until("document.querySelector('.wy').innerText.startsWith('v')")
-    assert (await page.js(CELLS.format(".wy")))[1:] == [rated, "Run doctor. 2 times", "rate = 0.001.", "rate = 0.3."]
+    await page.until("document.querySelector('.events tr:first-child .wy .f')")
+    lines = await page.js(CELLS.format(".wy"))
+    assert lines == [f"{rated} v{champion.version}", "Run doctor. 2 times", "rate = 0.001.", "rate = 0.3."]
 
 
 def hide_an_old_net(cluster):

@@ -34,7 +34,7 @@ async def check_spent_budget(page, prepared):
     await open_night(page, prepared, nights.spent_budget(time.time()))
     await check_layout(page)
     await shows(page, "ringrift serve --follow /srv/ringrift")
-    await shows(page, "800.0 core-hours so far: 71% selfplay, 8% training, 21% tests.")
+    await shows(page, "800.0 core-hours reserved so far: 71% selfplay, 8% training, 21% tests.")
     await page.js(AXE.read_text())
     assert await page.js(FOUND.replace("RULES", "undefined")) == []
 

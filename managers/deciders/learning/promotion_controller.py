@@ -169,6 +169,7 @@ class PromotionController:
             expected=learner.champion,
             how="manual",
             reason=SKIPPED_GAUNTLET,
+            is_automatic=True,
         )
         return Decision((payload,))
 

@@ -23,7 +23,6 @@ from managers.report.text_format import (
     as_sentence,
     count_with_noun,
     join_names,
-    name_node,
     spell_number,
     upper_first,
 )
@@ -192,7 +191,7 @@ def _describe_condition(condition: Condition) -> tuple[str, str]:
         text = f"The installed champion of {condition.game} on {node} is {condition.reason.lower()}."
         return text, as_sentence(message)
     if node and (condition.forwarded or condition.type not in STYLES):
-        text = name_node(node, message)
+        text = add_period(condition.message_with_node)
     elif condition.type is ConditionType.HALTED:
         text = add_period(message)  # it begins with a user's name
     else:

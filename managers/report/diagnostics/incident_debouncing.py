@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
 from managers.report.diagnostics.outages import RESTART_S, SUSPENDED_S
-from managers.report.text_format import NAMES_MAX, as_sentence, join_names, name_node
+from managers.report.text_format import NAMES_MAX, add_period, as_sentence, join_names
 from managers.runtime.condition import OUTAGE_TYPES, Condition, ConditionKey, ConditionType
 from managers.runtime.duties import DutyStatus
 
@@ -144,7 +144,7 @@ class IncidentTracker:
 
 def _describe_condition(condition: Condition) -> str:
     """Turn the message of a condition into a sentence that names its node."""
-    return name_node(condition.node, condition.message) if condition.node else as_sentence(condition.message)
+    return add_period(condition.message_with_node) if condition.node else as_sentence(condition.message)
 
 
 def describe_opened_incidents(conditions: Sequence[Condition]) -> str:

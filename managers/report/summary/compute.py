@@ -26,4 +26,4 @@ def summarize_compute(inputs: SummaryInputs) -> ComputeSummary | None:
     shares = ", ".join(f"{100 * core_seconds[work] / total_s:.0f} % {work}" for work in kinds)
     amount = f"{total_s / 60:.1f} core-minutes" if total_s < HOUR_S else f"{total_s / HOUR_S:,.1f} core-hours"
     core_hours = {work: round(core_seconds[work] / HOUR_S, 4) for work in kinds}
-    return ComputeSummary(text=f"Jobs have reserved {amount} so far: {shares}.", core_hours=core_hours)
+    return ComputeSummary(text=f"{amount} reserved so far: {shares}.", core_hours=core_hours)

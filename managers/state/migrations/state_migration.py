@@ -14,6 +14,7 @@ from managers.state.records.tasks import TrialDesign
 from ringrift_core.players.names import EXPERT, EXPERT_V2
 
 RETIRED_SETTINGS = frozenset({"training.net_version", "jobs.gpu_slots_per_device"})
+AUTOMATIC_REASON = "promotion.skip_gauntlet (RINGRIFT_SKIP_GAUNTLET) is set"
 
 
 def migrate_state(state: ClusterState) -> ClusterState:
@@ -26,6 +27,7 @@ def migrate_state(state: ClusterState) -> ClusterState:
     state = _cancel_selfplay_teams(state)
     state = _add_run_histories(state)
     state = map_learners(state, _add_game_span)
+    state = map_learners(state, _mark_automatic_reigns)
     state = _pin_experts(state)
     state = _drop_retired_settings(state)
     state = migrate_learning_rates(state)
@@ -67,6 +69,12 @@ def _add_game_span(learner: Learner) -> Learner:
     total = learner.total_data
     span = GameSpan(first_at=UNKNOWN_START, last_at=total.newest_at, games=total.games)
     return learner.model_copy(update={"game_spans": (span,)}) if total.games else learner
+
+
+def _mark_automatic_reigns(learner: Learner) -> Learner:
+    """Up to schema 4, only its reason shows that nobody has chosen the net of a manual promotion."""
+    reigns = (reign.model_copy(update={"is_automatic": reign.reason == AUTOMATIC_REASON}) for reign in learner.reigns)
+    return learner.model_copy(update={"reigns": tuple(reigns)})
 
 
 def _pin_experts(state: ClusterState) -> ClusterState:

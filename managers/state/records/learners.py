@@ -46,7 +46,6 @@ COUNTED_MAX = 10_000
 BLOCKS_MAX = 5_000  # canary blocks of a reign that are remembered
 ROLLBACKS_MAX = 1_000
 BLOCKED_MAX = 1_000
-# The reason of a promotion that is stored as "manual" although nobody has chosen its net.
 SKIPPED_GAUNTLET = "promotion.skip_gauntlet (RINGRIFT_SKIP_GAUNTLET) is set"
 DISASTER_ELO = -150.0  # relative to the champion; a candidate as weak as this is not used for selfplay
 
@@ -120,6 +119,7 @@ class Reign(StateRecord):
     elo: Elo | None = None  # its rating on the old scale when the reign began
     # Search version of `elo`, and of the reign's baselines and canary games.
     search: SearchVersion = optional_field(1)
+    is_automatic: bool = optional_field(default=False)  # it is "manual" because of a setting; nobody has chosen its net
 
 
 class RollbackRecord(StateRecord):

@@ -369,6 +369,7 @@ def _promote(change: WorkingState, payload: commands.Promote) -> None:
         evidence=payload.evidence,
         reason=payload.reason,
         search=task.search if isinstance(task, tasks.GauntletTask) else change.state.search_version,
+        is_automatic=payload.is_automatic,
     )
     baselines = find_heuristic_baselines(change.state, payload.game, payload.candidate, payload.evidence)
     learner = learners.promote(learner, reign, expected=payload.expected, baselines=baselines)

@@ -17,8 +17,7 @@ from typing import NamedTuple
 
 from ringrift_core.errors import InvalidArgumentError, RingriftError
 
-# The exact message for an unknown path. Callers detect a version mismatch by this text, so it must never change.
-NO_PATH = "there is no such path"
+MISSING_ROUTE = {"missing": "route"}  # the details of a 404 for a path that the node does not know
 NOT_YET_VALID = 9  # X509_V_ERR_CERT_NOT_YET_VALID
 HAS_EXPIRED = 10  # X509_V_ERR_CERT_HAS_EXPIRED
 OTHER_NAME = {62, 64}  # X509_V_ERR_HOSTNAME_MISMATCH, X509_V_ERR_IP_ADDRESS_MISMATCH

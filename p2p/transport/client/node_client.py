@@ -18,7 +18,13 @@ from pydantic import BaseModel, ValidationError
 
 from managers.state.printable_line import one_line
 from p2p.transport.client.blocking_http import RequestBody, read_response_body
-from p2p.transport.client.errors import NO_PATH, InvalidRequestError, NodeRefusal, NodeUnreachable, parse_error_body
+from p2p.transport.client.errors import (
+    MISSING_ROUTE,
+    InvalidRequestError,
+    NodeRefusal,
+    NodeUnreachable,
+    parse_error_body,
+)
 from ringrift_core.errors import RingriftError
 
 TIMEOUT_S = 15.0  # time limit for a whole response
@@ -119,7 +125,7 @@ class NodeClient(ABC):
                 message += f"; {CHECK_RELEASE}"
             return InvalidRequestError(message, code=error.code)
 
-        if message == NO_PATH:
+        if error.details == MISSING_ROUTE:
             message = self._describe_missing_route(path.partition("?")[0])
         elif status == HTTPStatus.UNAUTHORIZED and self.token is None:
             message += f"; set {TOKEN} to the node's token"

@@ -11,7 +11,7 @@ from typing import Any, Self
 from urllib.parse import parse_qsl, urlsplit
 
 CannedResponse = Any  # JSON, or (status, JSON), or bytes as they are, or a list of these, one per question
-NOT_FOUND = (404, {"error": {"code": "not_found", "message": "there is no such path"}})
+NOT_FOUND = (404, {"error": {"code": "not_found", "message": "there is no such path", "details": {"missing": "route"}}})
 STREAM_S = 20.0  # that a stream stays open at most
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from p2p.cli.target_node import NodeTarget, call_node, resolve_node_target
 from p2p.client.node_http import NodeHttp
-from p2p.transport.client.errors import NO_PATH, NodeUnreachable
+from p2p.transport.client.errors import MISSING_ROUTE, NodeUnreachable
 from p2p.transport.client.unix_socket import SocketClient
 from p2p.transport.socket_path import make_socket_path, socket_file_name, write_socket_record
 from ringrift_core.config.environment import DEFAULT_URL, ConfigError
@@ -95,7 +95,7 @@ def test_a_refusal_is_said_in_the_words_of_the_node():
 def test_a_path_that_a_node_does_not_know_is_one_of_another_version():
     async def use(client: Client) -> None:
         said = await (await client.get("/nowhere")).json()
-        assert said["error"]["message"] == NO_PATH
+        assert said["error"]["details"] == MISSING_ROUTE
 
     run_with_client(build_server_parts(FakeFacade()), use)
     with RecordedNode() as node:

@@ -196,7 +196,7 @@ def test_force_promotes_without_games_and_also_what_is_blocked_but_not_another_g
     assert (decision.promoted, decision.kind, decision.reason) == (
         True,
         PromotionKind.MANUAL,
-        "forced: the gate is down",
+        "the gate is down",
     )
     assert not POLICY.force(OTHER_KEY, CANDIDATE, RULES, PRESENT, "why").promoted
     assert not POLICY.force(KEY, CANDIDATE, OTHER, PRESENT, "why").promoted

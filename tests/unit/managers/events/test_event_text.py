@@ -121,7 +121,8 @@ def test_an_events_fields_decide_its_wording_and_importance(name, fields, words,
         ("MODEL_PROMOTED", {"seq": 4}, False),
         ("MEMORY_PRESSURE", {"node_id": "a"}, True),
         ("MEMORY_PRESSURE", {"node_id": "b"}, False),
-        ("CONDITION_RAISED", {"summary": "b: too hot."}, False),
+        ("CONDITION_RAISED", {"summary": "b: too hot.", "node_id": "b"}, False),
+        ("CONDITION_RAISED", {"summary": "b: a is too hot.", "node_id": "a"}, True),
     ],
 )
 def test_a_claim_about_the_cluster_or_another_node_names_its_publisher(name, fields, is_attributed):

@@ -44,7 +44,7 @@ def test_the_way_of_a_net_to_the_title_is_described():
     feed.add_champion(A)
     feed.train_and_gate(B, "failed")
     feed.complete(feed.enqueue_training(), training_outcome(C).model_copy(update={"arch": "micro"}))
-    feed.do(promotion(B, expected=A, how="manual").model_copy(update={"reason": "forced: I like it"}))
+    feed.do(promotion(B, expected=A, how="manual").model_copy(update={"reason": "I like it"}))
     for words in (
         "100 steps from random weights",
         "passed against heuristic",

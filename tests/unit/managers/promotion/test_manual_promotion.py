@@ -325,7 +325,7 @@ def test_a_forced_promotion_plays_nothing_and_keeps_its_reason():
     assert (result.promoted, result.how, result.passed, result.replaces) == (True, "manual", False, A)
     reign = desk.learner.current_reign
     assert reign is not None
-    assert (reign.kind, reign.reason) == ("manual", "forced: I know it")
+    assert (reign.kind, reign.reason) == ("manual", "I know it")
     assert not desk.consensus.state.jobs.active
 
 

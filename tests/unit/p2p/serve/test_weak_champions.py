@@ -14,7 +14,8 @@ from managers.machine.node_folder import NodeFolder
 from managers.promotion.installer import ModelInstaller
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Promote
-from managers.state.records.learners import SKIPPED_GAUNTLET
+from managers.state.migrations.earlier_formats import EarlierState
+from managers.state.migrations.state_migration import migrate_state
 from p2p.api.public.champion_provider import NodeChampionProvider
 from p2p.serve.champion_sources import FolderChampionSource, NodeChampionSource
 from ringrift_core.config.schema import Settings
@@ -126,12 +127,24 @@ def test_an_unrated_champion_plays_only_if_the_gate_leads_to_it_or_the_owner_has
         else:
             builder.do(add_net_command(sha256))
             learner = builder.learner()
-            reason = SKIPPED_GAUNTLET if how == "no gauntlet" else "it looks good"
-            manual = Promote(game=GAME, candidate=sha256, expected=learner.champion, how="manual", reason=reason)
+            manual = Promote(game=GAME, candidate=sha256, expected=learner.champion, how="manual", reason="a test")
+            manual = manual.model_copy(update={"is_automatic": how == "no gauntlet"})
             builder.do(build_bundled_promotion(learner, sha256, how) if how.startswith(EXPERT) else manual)
     champion = NodeChampionProvider(SimpleNamespace(state=builder.state)).get_champion_info(GAME)
     chosen = LADDER[10].choose_net(champion)
     assert (chosen.bundled_name or chosen.name) == net
+
+
+@pytest.mark.parametrize(
+    ("reason", "approved_by"),
+    [("promotion.skip_gauntlet (RINGRIFT_SKIP_GAUNTLET) is set", None), ("forced: it looks good", "owner")],
+)
+def test_a_stored_promotion_that_only_a_setting_made_stays_unapproved(reason, approved_by):
+    builder = StateBuilder()
+    builder.do(add_net_command("a" * 64))
+    builder.do(Promote(game=GAME, candidate="a" * 64, expected=None, how="manual", reason=reason))
+    state = migrate_state(EarlierState(learners=builder.state.learners))
+    assert NodeChampionProvider(SimpleNamespace(state=state)).get_champion_info(GAME).approved_by == approved_by
 
 
 def test_a_ratings_file_of_the_first_version_is_read(tmp_path):

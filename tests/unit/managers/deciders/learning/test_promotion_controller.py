@@ -208,7 +208,7 @@ def test_ringrift_skip_gauntlet_promotes_every_candidate_without_games_and_queue
     assert FeedbackLoopController(chosen).decide(world.state, START) == Decision()
     (body,) = controller.decide(world.state, START).commands
     assert isinstance(body, Promote)
-    assert (body.candidate, body.how) == (A, "manual")
+    assert (body.candidate, body.how, body.is_automatic) == (A, "manual", True)
     assert "RINGRIFT_SKIP_GAUNTLET" in body.reason
     world.do(body)
     assert controller.decide(world.state, START) == Decision()

@@ -25,9 +25,7 @@ def test_interrupted_and_running_attempts_count_for_their_kind_of_work():
 
     cluster.start_job(gauntlet)
     cluster.advance(5400)
-    assert (
-        summarize(cluster).text == "Jobs have reserved 4.0 core-hours so far: 50 % selfplay, 12 % training, 38 % tests."
-    )
+    assert summarize(cluster).text == "4.0 core-hours reserved so far: 50 % selfplay, 12 % training, 38 % tests."
     assert summarize(cluster, running=False).core_hours == {"selfplay": 2.0, "training": 0.5}
 
 

@@ -102,7 +102,7 @@ def test_by_force_a_net_that_never_was_champion_is_promoted_by_hand(tmp_path: Pa
     assert (learner.champion, learner.current_reign.kind, learner.current_reign.reason) == (
         nets[2].sha256,
         "manual",
-        "forced: I know it",
+        "I know it",
     )
 
 
