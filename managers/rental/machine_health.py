@@ -27,6 +27,7 @@ DEAD = frozenset({MachineStatus.FAILED, MachineStatus.STOPPED})
 def update_rental_phases(ledger: Ledger, cluster: ClusterView, settings: RentalSettings, now: float) -> Ledger:
     """Advance each machine that has joined, does not start, is lost or idle, or is confirmed to be gone."""
     ledger = _record_elo(ledger, cluster)
+    ledger = _record_traffic(ledger, cluster, now)
 
     ended = list[Rental]()
     faulty = list[Rental]()
@@ -81,6 +82,18 @@ def _record_elo(ledger: Ledger, cluster: ClusterView) -> Ledger:
     return replace(ledger, trained_elo=cluster.trained_elo, rented_elo=ledger.rented_elo + gain)
 
 
+def _record_traffic(ledger: Ledger, cluster: ClusterView, now: float) -> Ledger:
+    """Apply the readings that a listing has followed. Until then, their time may come from a clock that has stepped."""
+    measured = []
+    for rental in ledger.rentals.values():
+        node = cluster.nodes.get(rental.node_name)
+        if rental.phase not in ALIVE or node is None or not node.is_heard or node.traffic is None:
+            continue
+        if node.traffic.at <= ledger.account_status(rental.provider).listed_at:
+            measured.append(apply_traffic_costs(rental, rental.traffic.record(node.traffic), now))
+    return ledger.with_rentals(*measured)
+
+
 def _record_unproductive(ledger: Ledger, running: Sequence[Rental], faulty: int, now: float) -> Ledger:
     """Count machines that are released as faulty, or as idle although there was work, until one does something."""
     if any(rental.worked_at == now and not rental.gpu_idle_since for rental in running):
@@ -114,8 +127,6 @@ def _lacked_tunnel_keys(rental: Rental, renter: str) -> bool:
 def _apply_node_activity(rental: Rental, node: RentedNodeActivity | None, now: float) -> Rental:
     if node is None or not node.is_heard:
         return rental
-    if node.traffic is not None:
-        rental = apply_traffic_costs(rental, rental.traffic.record(node.traffic), now)
     is_working = node.is_busy or node.games > rental.games
     worked_at = now if is_working else rental.worked_at
     gpu_idle_since = rental.gpu_idle_since

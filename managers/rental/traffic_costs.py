@@ -95,7 +95,7 @@ class TrafficCostMeter(StateRecord):
         """Settle the cost up to a new reading, and update the estimated rate. An outdated reading is ignored."""
         previous = self.reading
         elapsed_s = reading.at - self.settled_at
-        if elapsed_s <= 0:
+        if elapsed_s <= 0 or reading == previous:  # a step of the clock may have moved `settled_at` back
             return self
 
         total = self.dollars_until(reading.at)

@@ -32,6 +32,8 @@ def test_a_measurement_replaces_the_estimate_unless_the_counters_restarted():
     meter = meter.record(reading(2 * HOUR, 910, 901))
     assert meter.settled_dollars == pytest.approx(FIRST_HOUR + 0.12)
     assert meter.record(reading(HOUR, 0, 0)) == meter
+    after_step_back = meter.model_copy(update={"settled_at": HOUR})
+    assert after_step_back.record(meter.reading) == after_step_back
     assert meter.record(reading(3 * HOUR, 1, 0)).settled_dollars == pytest.approx(FIRST_HOUR + 0.25)
 
 
@@ -42,6 +44,7 @@ def test_absurd_counters_end_their_machine_but_not_the_budget(gigabytes, phase):
     it.list(it.machine("aa", traffic_price=PRICE), "bb")
     for step in range(8):
         it.later(180)
+        it.list(it.machine("aa", traffic_price=PRICE), "bb")
         traffic = reading(it.now, min(step * gigabytes, 10**9), min(step * gigabytes, 10**9))
         it.watch(
             {"guest.aa": RentedNodeActivity(True, True, traffic=traffic), "guest.bb": RentedNodeActivity(True, True)}

@@ -13,7 +13,13 @@ from managers.rental.plan_edits import end_own_machines, grant_allowance
 from managers.rental.provider import MachineLaunchSpec
 from managers.rental.restored_ledger import build_restored_ledger
 from managers.rental.spending_history import SpendingHistory
-from managers.rental.traffic_costs import INSTALL_GB, UNMEASURED_GB_PER_HOUR, UNREPORTED_GB_PER_HOUR, TrafficPrice
+from managers.rental.traffic_costs import (
+    INSTALL_GB,
+    UNMEASURED_GB_PER_HOUR,
+    UNREPORTED_GB_PER_HOUR,
+    TrafficPrice,
+    TrafficReading,
+)
 from managers.rental.typed_replace import replace
 from p2p.rental.renter import POLL_S, Renter
 from p2p.rental.stopped_node import OfflineClusterStub
@@ -57,6 +63,7 @@ class Owner(OfflineClusterStub):
         machines = (MachineRequest(provider="vast"),)
         settings = RentalSettings(machines=machines, max_nodes=2, budget_dollars=budget, follow_gains=False)
         self.account = Account(world.market, ends=False)
+        self._readings = {}  # by node
         self.renter = Renter(
             settings, {"vast": self.account}, self, lambda _, name, token: MachineLaunchSpec(name, "image", token),
             lambda _: asyncio.sleep(0), self.clock, ledger or Ledger(cluster="0123abcd", node="a", plan=settings.plan),
@@ -68,7 +75,15 @@ class Owner(OfflineClusterStub):
 
     def view(self):
         nodes = (machine_node_name(machine.order.name) for machine in self.world.market.computing())
-        return ClusterView(dict.fromkeys(nodes, RentedNodeActivity(is_heard=True, is_busy=True)), "selfplay")
+        activities = {
+            node: RentedNodeActivity(is_heard=True, is_busy=True, traffic=self._readings.get(node)) for node in nodes
+        }
+        return ClusterView(activities, "selfplay")
+
+    def read_counters(self):
+        for machine in self.world.market.computing():
+            counters = {"received_bytes": round(machine.received_bytes), "sent_bytes": round(machine.sent_bytes)}
+            self._readings[machine_node_name(machine.order.name)] = TrafficReading(at=self.clock(), **counters)
 
     async def create_join_token(self, for_s, **_):
         self.world.orders += 1
@@ -221,6 +236,27 @@ async def test_a_restart_with_a_wrong_clock_changes_neither_costs_nor_machines(s
     assert owner.ledger.spent_dollars == pytest.approx(world.market.dollars(), abs=0.05)
     await owner.run(40)
     assert world.market.existing() == machines
+
+
+@pytest.mark.parametrize("has_baseline", [False, True])
+@pytest.mark.parametrize("step_s", [8 * HOUR, 600, 120])
+@threadless
+async def test_counters_that_are_read_before_a_listing_reveals_a_wrong_clock_are_charged_truly(step_s, has_baseline):
+    world = World()
+    owner = await Owner(world).run(2)
+    if has_baseline:
+        owner.read_counters()
+    await owner.run(2)
+    owner = Owner(world, owner.ledger, ahead_s=step_s)
+    world.market.script("machines", CallFault.CUT, CallFault.CUT)
+    owner.read_counters()
+    await owner.run(3)
+    assert len(owner.ledger.rentals) == 2
+    for rental in owner.ledger.rentals.values():
+        true_dollars = world.market.every[rental.machine_id].traffic_dollars
+        assert rental.traffic.reading is not None
+        assert rental.traffic_dollars == pytest.approx(true_dollars, abs=0.005)
+        assert rental.traffic.dollars_until(owner.clock()) == pytest.approx(true_dollars, abs=0.005)
 
 
 @threadless
