@@ -27,7 +27,7 @@ from ringrift_core.errors import PreconditionError
 from ringrift_core.units import HOUR_S
 
 DAY_H = 24
-TRIAL_WHILE_RENTING = "a trial cannot begin while machines are rented; run `ringrift rent --end-all` first"
+TRIAL_WHILE_RENTING = "a trial cannot begin while machines are rented; destroy them first"
 
 
 class MachineCosts(StateRecord):

@@ -40,6 +40,7 @@ from ringrift_core.units import GB, HOUR_S, MINUTE_S
 OFFERS_S = 20.0  # timeout for reading the offers of one entry of the plan
 # A response takes a second; at Runpod each machine needs two more calls under the same limit
 ORDER_S = {vast.NAME: vast.PAUSE_S + 1, runpod.NAME: 3 * runpod.PAUSE_S + 1}
+ASSUMED_OFFER_ID = "(assumed)"  # stands in for offers that could not be read
 ASSUMED_TRAFFIC = {vast.NAME: TrafficPrice(download=0.01, upload=0.01), runpod.NAME: FREE}
 # Heartbeats and the state, as measured by tests/soak/measurements/many_guests.py and rounded up
 BASE_CORES = 0.1
@@ -89,6 +90,7 @@ class CostForecast(StateRecord):
     speed: float = 0.0  # the same for all machines
     samples: dict[str, int] = Field(default_factory=dict)  # what `dollars` buy for each game, at assumed GPU speeds
     first_result_hours: float | None = None  # a rough estimate of the time until the first net is tested and rated
+    is_trial: bool = False  # renting ends after the proof, so `dollars` and `hours` are only upper limits
 
 
 async def forecast_at_live_prices(
@@ -153,7 +155,8 @@ def _rented_as_offers(settings: RentalSettings, costs: CostReport) -> Iterator[M
         if requests and machine.phase in {RentalPhase.STARTING, RentalPhase.JOINED}:
             choice = _placeholder_max_price_offer(max(requests, key=lambda request: request.max_dollars_per_hour))
             gpu = machine.kind.partition("x ")[2].partition(",")[0] or choice.offer.gpu
-            offer = replace(choice.offer, gpu=gpu, dollars_per_hour=machine.dollars_per_hour, is_pool=False)
+            price = machine.dollars_per_hour
+            offer = replace(choice.offer, offer_id="", gpu=gpu, dollars_per_hour=price, is_pool=False)
             yield replace(choice, offer=offer)
 
 
@@ -212,7 +215,7 @@ def build_forecast(
         owner=estimate_leader_load(len(offers), games),
         notes=tuple(notes),
         spending_rule="" if ledger.gains is None else describe_spending_rule(remaining, first_rate),
-        first_machines=tuple(f"{_describe_hardware(choice.offer)} at {choice.offer.provider}" for choice in first),
+        first_machines=tuple(_describe_machine(choice.offer) for choice in first),
         first_dollars_per_hour=first_rate,
         first_speed=sum(choice.speed for choice in first),
         speed=sum(choice.speed for choice in selected),
@@ -255,11 +258,14 @@ def estimate_first_result_hours(sizes: Mapping[str, str], speed: float) -> float
     return (INSTALL_S + selfplay_s + test_s) / HOUR_S
 
 
-def _describe_hardware(offer: MachineOffer) -> str:
+def _describe_machine(offer: MachineOffer) -> str:
+    if offer.offer_id == ASSUMED_OFFER_ID:
+        return "assumed hardware and prices"
     if not offer.gpus:
-        return "no GPU"
+        return f"no GPU at {offer.provider}"
     gpu = offer.gpu or "any GPU"
-    return gpu if offer.gpus == 1 else f"{offer.gpus}x {gpu}"
+    gpus = gpu if offer.gpus == 1 else f"{offer.gpus}x {gpu}"
+    return f"{gpus} at {offer.provider}"
 
 
 def estimate_leader_load(machines: int, games: int) -> LeaderLoadEstimate:
@@ -280,7 +286,7 @@ def estimate_leader_load(machines: int, games: int) -> LeaderLoadEstimate:
 def _placeholder_max_price_offer(request: MachineRequest) -> MatchedOffer:
     offer = MachineOffer(
         provider=request.provider,
-        offer_id="",
+        offer_id=ASSUMED_OFFER_ID,
         gpu=request.gpu,
         gpus=request.gpus,
         cores=max(1, CORES_PER_GPU * request.gpus),

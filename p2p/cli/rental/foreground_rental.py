@@ -47,7 +47,9 @@ async def accompany_rental(node: Node, stop: ShutdownState, display: NodeDisplay
     if not stop.is_from_terminal:
         return
     if (renting_node := renting.other_renting_node) is not None:
-        display.show_message(f"{renting_node} keeps renting; to stop that, run `ringrift rent --end-all` there")
+        display.show_message(
+            f"{renting_node} keeps renting; to stop that, run `ringrift rent --end-all` there with its --data-dir"
+        )
     elif renting.ledger.rentals or renting.renter is not None:
         await _end_rental(renting, node.local.settings.rental, stop, display, progress)
 
@@ -99,7 +101,9 @@ async def _report_until_stopped(
         if message is not None and message != last_message:
             display.show_message(message)
             if not costs.machines:
-                display.show_message("the node keeps running; to rent again, press Ctrl-C and run `rent` with a budget")
+                display.show_message(
+                    "the node keeps running; to rent again, press Ctrl-C and repeat your command with --budget"
+                )
         last_message = message
         await _wait_unless_stopped(stop)
 

@@ -1,7 +1,6 @@
 """`ringrift rent`: a cluster on rented machines with one command; shows their costs and destroys them."""
 
 import re
-import shlex
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -175,6 +174,7 @@ def rent_at_running_node(
 
     from p2p.cli.rental.rent_games import apply_budget_profile
     from p2p.cli.rental.rent_preview import preview_running_node, print_preview
+    from p2p.cli.rental.rental_costs import format_command
 
     preview = preview_running_node(loaded, target, costs, dollars)
     print_preview(preview, dry_run=dry_run, as_json=as_json)
@@ -190,7 +190,8 @@ def rent_at_running_node(
         costs = fetch_costs(target, "/admin/budget", "POST", body)
         effective_settings = replace(loaded, settings=loaded.settings.model_copy(update={"rental": preview.rental}))
         warn_keep_awake(effective_settings, "the running node prevents sleep only if `ringrift rent` started it")
-        typer.echo("note: the node keeps renting after this command; `ringrift rent --end-all` stops it", err=True)
+        end_command = format_command("rent --end-all", preview.data_dir)
+        typer.echo(f"note: the node keeps renting after this command. To stop that, run: {end_command}", err=True)
     print_costs(costs, as_json=as_json)
 
 
@@ -247,15 +248,17 @@ def print_stored_costs(loaded: "LoadedSettings", *, as_json: bool) -> bool:
 
 def warn_machines_left(loaded: "LoadedSettings", ledger: "Ledger | None") -> None:
     """If a stopped node's ledger has machines, say what they cost and how to destroy them."""
+    from p2p.cli.rental.rental_costs import format_command
+
     if ledger is None or not ledger.rentals:
         return
     count = len(ledger.rentals)
     machines = "1 rented machine" if count == 1 else f"{count} rented machines"
-    folder = shlex.quote(str(loaded.settings.node.data_dir.absolute()))
+    end_command = format_command("rent --end-all", loaded.settings.node.data_dir.absolute())
     typer.echo(
         f"warning: {machines} may still be billed, at {ledger.running_hourly_price:.2f} dollars per hour. "
         f"Machines shut down after {loaded.settings.rental.lost_minutes} minutes without the renting node. "
-        f"To destroy them now, run: ringrift rent --end-all --data-dir {folder}",
+        f"To destroy them now, run: {end_command}",
         err=True,
     )
 

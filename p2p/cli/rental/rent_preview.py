@@ -10,6 +10,7 @@ import socket
 import sys
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
+from pathlib import Path
 
 import typer
 
@@ -26,7 +27,7 @@ from managers.state.cluster_state import ClusterState
 from p2p.api.schemas.cluster_settings import ConfigChangeRequest
 from p2p.auth.token_credentials import SecretToken
 from p2p.cli.rental import rent_games
-from p2p.cli.rental.rental_costs import format_forecast
+from p2p.cli.rental.rental_costs import format_command, format_forecast
 from p2p.cli.target_node import NodeTarget, call_node
 from p2p.cli.unapplied_settings import fetch_node_settings, warn_unapplied
 from p2p.membership.addresses.advertised import advertised_addresses
@@ -56,7 +57,6 @@ from ringrift_core.units import DAY_S
 EMPTY_LEDGER = Ledger(cluster="0" * 8, node="preview")
 ALL_INTERFACES = "0.0.0.0"  # noqa: S104 - other machines join from outside
 TWO_FACTOR_ADVICE = "; if the key is right, create a new one in a session with two-factor login"
-HALTED = "the cluster is halted; run `ringrift loop --resume`"
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +64,7 @@ class RentPreview:
     """What a `rent` command is about to do."""
 
     loaded: LoadedSettings  # the settings that the command applies
+    data_dir: Path  # of the node that rents, on that node's machine
     rental: RentalSettings  # the rental settings that will then be in force
     games: rent_games.PredictedGames
     costs: CostReport
@@ -71,6 +72,7 @@ class RentPreview:
     # Blockers stop the command only for a new --budget, because a restarted node must still manage its machines.
     is_new_budget: bool
     config_change: ConfigChangeRequest | None = None  # for a running node; a start applies `loaded` by itself
+    is_trial: bool = False
 
 
 def print_preview(preview: RentPreview, *, dry_run: bool, as_json: bool) -> None:
@@ -87,7 +89,7 @@ def print_preview(preview: RentPreview, *, dry_run: bool, as_json: bool) -> None
 
     blockers = list(preview.blockers)
     if not games.active:
-        blockers.append("all games are paused; run `ringrift config unset paused_games`")
+        blockers.append(f"all games are paused; run `{format_command('config unset paused_games', preview.data_dir)}`")
     if preview.is_new_budget and not forecast.machines:
         blockers.append("no machine fits the budget and the limits; see the notes above")
     account_errors, other_machines = asyncio.run(_check_accounts(preview, keys))
@@ -100,9 +102,12 @@ def print_preview(preview: RentPreview, *, dry_run: bool, as_json: bool) -> None
         "blockers": tuple(blockers),
     }
     findings["other_machines"] = tuple(other_machines)
-    findings["learning_plan"] = games.first_plan if dry_run else ()
-    findings["first_result_hours"] = estimate_first_result_hours(games.start_sizes, forecast.first_speed)
-    findings["samples"] = estimate_samples(games.start_sizes, forecast)
+    if preview.is_trial:
+        findings |= {"is_trial": True, "spending_rule": ""}
+    else:
+        findings["learning_plan"] = games.first_plan if dry_run else ()
+        findings["first_result_hours"] = estimate_first_result_hours(games.start_sizes, forecast.first_speed)
+        findings["samples"] = estimate_samples(games.start_sizes, forecast)
     findings["join_route"] = preview.costs.join_route
     forecast = forecast.model_copy(update=findings)
     if dry_run and as_json:
@@ -182,11 +187,12 @@ def preview_running_node(
     _print_plan_notes(loaded, rental.plan, dollars)
 
     blockers = list(_find_running_node_blockers(costs, rental, str(node_settings["node.node_id"])))
+    data_dir = Path(status["data_dir"])
     if status.get("halt"):
-        blockers.append(HALTED)
+        blockers.append(_describe_halt(data_dir))
     games = rent_games.predict_games_at_node(node_settings, status)
     is_new_budget = dollars is not None
-    return RentPreview(loaded, rental, games, costs, tuple(blockers), is_new_budget, config_change)
+    return RentPreview(loaded, data_dir, rental, games, costs, tuple(blockers), is_new_budget, config_change)
 
 
 def _find_running_node_blockers(costs: CostReport, plan: RentalPlan, node: str) -> Iterator[str]:
@@ -250,7 +256,7 @@ def preview_stopped_node(loaded: LoadedSettings, dollars: float | None, *, is_tr
     blockers += _find_join_blockers(settings, state, route)
     blockers += _find_start_blockers(settings, state)
     rental = settings.rental.model_copy(update=dict(ledger.plan))
-    return RentPreview(loaded, rental, games, costs, tuple(blockers), is_new_budget)
+    return RentPreview(loaded, folder.root, rental, games, costs, tuple(blockers), is_new_budget)
 
 
 def _read_cluster_state(settings: Settings, folder: NodeFolder) -> ClusterState | None:
@@ -311,10 +317,14 @@ def _find_start_blockers(settings: Settings, state: ClusterState) -> Iterator[st
     if (refusal := explain_low_memory(settings)) is not None:
         yield refusal
     if state.halt is not None:
-        yield HALTED
+        yield _describe_halt(node.data_dir.absolute())
 
 
 # ---- both cases ----
+
+
+def _describe_halt(data_dir: Path) -> str:
+    return f"the cluster is halted; run `{format_command('loop --resume', data_dir)}`"
 
 
 def _drop_budget_setting(loaded: LoadedSettings) -> LoadedSettings:

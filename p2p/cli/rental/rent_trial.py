@@ -14,6 +14,7 @@ from managers.rental.ledger_storage import read_ledger
 from managers.runtime.redaction import list_secret_settings
 from p2p.cli.rental.rent_games import apply_budget_profile
 from p2p.cli.rental.rent_preview import preview_running_node, preview_stopped_node, print_preview
+from p2p.cli.rental.rental_costs import format_command
 from p2p.cli.target_node import NodeTarget, call_node, parse_response
 from p2p.rental.proof.trial_report import ProofProgress, format_trial_report, has_trial_passed, is_trial_over
 from p2p.rental.providers.api_keys import read_api_keys
@@ -48,11 +49,11 @@ def run_trial(
         preview = preview_stopped_node(loaded, dollars, is_trial=True)
     else:
         preview = preview_running_node(loaded, target, costs, dollars)
+    end_command = format_command("rent --end-all", preview.data_dir)
     if preview.costs.machines:
-        preview = replace(preview, blockers=(*preview.blockers, TRIAL_WHILE_RENTING))
+        preview = replace(preview, blockers=(*preview.blockers, f"{TRIAL_WHILE_RENTING} with `{end_command}`"))
     trial_rental = preview.rental.model_copy(update={"max_nodes": min(PROOF_MACHINES, preview.rental.max_nodes)})
-    typer.echo("note: a trial ends after its last step, so the forecast is an upper limit", err=True)
-    print_preview(replace(preview, rental=trial_rental), dry_run=dry_run, as_json=as_json)
+    print_preview(replace(preview, rental=trial_rental, is_trial=True), dry_run=dry_run, as_json=as_json)
     if dry_run:
         return 0
 
@@ -64,7 +65,7 @@ def run_trial(
         final_costs = _read_stored_result(settings, request)
     else:
         apply_budget_profile(target, preview.config_change)
-        final_costs = _run_at_running_node(target, request)
+        final_costs = _run_at_running_node(target, request, end_command)
     _write_report(final_costs, settings, as_json=as_json)
     return 0 if has_trial_passed(final_costs) else 1
 
@@ -76,10 +77,10 @@ def _read_stored_result(settings: Settings, request: BudgetChangeRequest) -> Cos
     return build_stored_cost_report(ledger)
 
 
-def _run_at_running_node(target: NodeTarget, request: BudgetChangeRequest) -> CostReport:
+def _run_at_running_node(target: NodeTarget, request: BudgetChangeRequest, end_command: str) -> CostReport:
     body = request.model_dump(mode="json", exclude_unset=True)
     costs = parse_response(CostReport, call_node(target, "/admin/budget", "POST", body))
-    typer.echo("note: the node finishes the trial even if you leave; `ringrift rent --end-all` stops it", err=True)
+    typer.echo(f"note: the node finishes the trial even if you leave. To stop it, run: {end_command}", err=True)
     progress = ProofProgress(partial(typer.echo, err=True))
     while not is_trial_over(costs):
         time.sleep(POLL_S)

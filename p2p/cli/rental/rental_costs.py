@@ -1,9 +1,11 @@
 """Renders the costs of rented machines for a terminal."""
 
+import shlex
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from math import ceil
+from pathlib import PurePath
 from textwrap import TextWrapper
 from typing import TYPE_CHECKING
 
@@ -82,6 +84,11 @@ def format_cost_summary(costs: CostReport) -> list[str]:
     return [one_line(line) for line in lines]
 
 
+def format_command(arguments: str, data_dir: PurePath) -> str:
+    """Return a command to suggest. Without its data folder, it would act on another cluster or start a new one."""
+    return make_printable(f"ringrift {arguments} --data-dir {shlex.quote(str(data_dir))}")
+
+
 def format_other_machines(names: Sequence[str]) -> str:
     """Name the machines that other clusters have rented with the same account."""
     listed = ", ".join(map(one_line, names))
@@ -128,7 +135,9 @@ def _describe_rental(forecast: "CostForecast") -> Iterator[tuple[str, str]]:
     yield "machines", machines
     yield "cost", cost
 
-    if forecast.first_result_hours is not None:
+    if forecast.is_trial:
+        yield "result", "a report on whether renting works; a trial is too short to make players stronger"
+    elif forecast.first_result_hours is not None:
         yield "result", f"the first is expected in roughly {forecast.first_result_hours:.1f} hours"
     yield "ends", _describe_end(forecast)
     if forecast.samples:
@@ -156,6 +165,9 @@ def _describe_samples(samples: Mapping[str, int]) -> str:
 def _describe_end(forecast: "CostForecast") -> str:
     if forecast.hours is None:
         return "nothing is rented until rental.budget_dollars is set"
+    if forecast.is_trial:
+        limit = f"{forecast.remaining_dollars:.2f} dollars"
+        return f"when the machines have passed or failed their checks, for at most {limit}"
     at_budget = (
         f"after about {forecast.hours:.1f} hours, for {forecast.dollars:.2f} of the {forecast.remaining_dollars:.2f} "
         "dollars left in the budget"

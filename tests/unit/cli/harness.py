@@ -53,7 +53,11 @@ class FakeNode:
 
     def train(self, *games, nets=(), **status):
         """Report these games and nets."""
-        self.responses["GET /status"] = {"games": [{"game": game} for game in games], **status}
+        self.responses["GET /status"] = {
+            "games": [{"game": game} for game in games],
+            "data_dir": "/srv/my data",
+            **status,
+        }
         self.responses["GET /models"] = {"models": nets, "total": len(nets)}
 
     def accept_upload(self, net):

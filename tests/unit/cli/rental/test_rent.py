@@ -185,9 +185,9 @@ def test_a_trial_at_a_running_node_is_followed_until_it_ends(monkeypatch):
     responses = Mock(side_effect=[build_stored_cost_report(ledger).model_dump_json().encode() for ledger in ledgers])
     monkeypatch.setattr(rent_trial, "call_node", responses)
     monkeypatch.setattr(rent_trial, "POLL_S", 0)
-    assert rent_trial._run_at_running_node(None, request).end == finished.end
+    assert rent_trial._run_at_running_node(None, request, end_command="").end == finished.end
     with pytest.raises(RingriftError, match="renting continues"):
-        rent_trial._run_at_running_node(None, request)
+        rent_trial._run_at_running_node(None, request, end_command="")
 
 
 @pytest.fixture

@@ -113,7 +113,7 @@ def respond_as_cluster(node, values, **game):
     config = {"revision": 4, "writable": True, "reason": "", "settings": settings, "local": {}, "ignored": []}
     node.responses["GET /config/cluster"] = config
     node.responses["GET /config"]["settings"] |= {"games": [HEX], **values}
-    node.responses["GET /status"] = {"games": [{"game": HEX, **game}]}
+    node.responses["GET /status"] = {"games": [{"game": HEX, **game}], "data_dir": "/data"}
     node.responses["POST /admin/config"] = {}
 
 

@@ -19,7 +19,6 @@ from managers.rental.ledger import RentalEndCause
 from managers.rental.ledger_storage import write_ledger
 from managers.rental.provider import ProviderError
 from managers.state.commands import HaltAll, SetVoters
-from p2p.cli.rental.rent_preview import HALTED
 from p2p.cli.rental.rent_trial import POLL_S
 from ringrift_core.errors import StorageError
 from tests.clouds.account import Account
@@ -33,6 +32,7 @@ PREVIEW = "p2p.cli.rental.rent_preview"
 LEDGER_FILE = NodeFolder(Path()).rental
 LOOPBACK = {"node.host": "127.0.0.1", "node.port": 0, "rental.vast_url": URL, "rental.runpod_url": URL}
 COSTS = CostReport(node="a", plan=PLAN, dollars=4, providers=("vast",), useful_nodes=2)
+NODE_FOLDER = "--data-dir '/srv/my data'"  # as the running node reports it
 
 
 @pytest.fixture
@@ -89,6 +89,7 @@ def test_a_budget_is_added_to_past_spending_and_replaces_that_of_the_file(rent, 
     assert result.stdout.startswith("4.50 of")
     for note in ("is ignored", "--advertise is not applied", "after 7 minutes", "keeps renting"):
         assert note in result.stderr
+    assert f"ringrift rent --end-all {NODE_FOLDER}" in result.stderr
 
 
 def test_a_file_without_a_plan_changes_nothing(rent, running):
@@ -115,7 +116,7 @@ def test_a_node_that_cannot_rent_gets_no_budget(rent, running, changes, blocker)
 def test_a_halt_blocks_renting_but_a_former_renter_does_not(rent, running):
     running.train(GAME, halt={"by": "admin"})
     running.responses["GET /costs"] = COSTS.model_copy(update={"node": "b", "useful_nodes": None})
-    assert read_forecast(rent).blockers == [HALTED]
+    assert read_forecast(rent).blockers == [f"the cluster is halted; run `ringrift loop --resume {NODE_FOLDER}`"]
 
 
 def test_accounts_are_checked_at_the_users_own_url_and_a_slow_one_blocks_nothing(rent, running, stub):
@@ -145,7 +146,7 @@ def test_a_trial_shows_its_progress_and_its_report(rent, running, clock):
     result = rent("--trial --budget 5 --data-dir new")
     assert running.bodies["/admin/budget"].items() >= {"allow_dollars": 5, "trial": True}.items()
     assert result.stdout == Path("new/rental-trial.txt").read_text() + "\n"
-    for note in ("upper limit", "machines:  1 with", "even if you leave", "rented yet: no offers", "rental-trial.txt"):
+    for note in ("machines:  1 with", f"rent --end-all {NODE_FOLDER}", "rented yet: no offers", "rental-trial.txt"):
         assert note in result.stderr
     assert clock.slept_s == 2 * POLL_S
 
@@ -157,6 +158,19 @@ def test_a_dry_run_starts_no_node(rent, starts):
     rent("--trial --dry-run")
     assert "blocked" not in rent("--dry-run").stdout
     assert starts == []
+
+
+def test_the_preview_of_a_trial_promises_only_a_report(rent):
+    rows = dict(line.split(":", 1) for line in rent("--trial --dry-run").stdout.splitlines())
+    assert "a report on whether renting works" in rows["result"]
+    assert rows["ends"].endswith("their checks, for at most 3.00 dollars")
+    forecast = read_forecast(rent, "--trial")
+    assert (forecast.first_result_hours, forecast.samples, forecast.spending_rule) == (None, {}, "")
+
+
+def test_a_preview_without_a_key_names_no_offer(rent, monkeypatch):
+    monkeypatch.delenv("VAST_API_KEY")
+    assert rent("--budget 50 --dry-run").stdout.startswith("machines:  2 with assumed hardware and prices; up to")
 
 
 def test_a_trial_is_never_a_restart_and_is_refused_while_machines_are_rented(rent, starts):
@@ -198,7 +212,10 @@ def test_a_missing_source_low_memory_and_a_halt_all_block_a_start(rent, stub, st
     stopped_cluster.do(HaltAll(by="admin", reason="repairs"))
     source, *others = read_forecast(rent).blockers
     assert "no checkout" in source
-    assert others == ["too little memory", HALTED]
+    assert others == [
+        "too little memory",
+        f"the cluster is halted; run `ringrift loop --resume --data-dir {Path.cwd()}`",
+    ]
 
 
 def test_the_preview_says_how_the_machines_are_reached(rent):
