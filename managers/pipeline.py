@@ -23,11 +23,10 @@ from managers.cluster.self_description import build_join_command
 from managers.deciders.decider_set import DeciderSet
 from managers.deciders.decision import Decision, wait_condition
 from managers.deciders.learning.promotion_controller import PromotionController
-from managers.deciders.learning.rollback_manager import RollbackManager
 from managers.deciders.learning.starting_net import lost_net_conditions, replace_lost_nets
 from managers.deciders.scheduling.gauntlet_parts import PendingChunks, parse_pending_chunks
 from managers.deciders.scheduling.gpu_runs import has_usable_gpu
-from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler, curriculum_weights
+from managers.deciders.scheduling.selfplay_scheduler import curriculum_weights
 from managers.deciders.scheduling.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.training_groups import decide_helper_jobs, undersized_group_conditions
 from managers.deciders.scheduling.trial_scheduler import decide_experiments
@@ -178,19 +177,9 @@ class Pipeline:
         await self.node.jobs.close(self.node.state, lambda: self.consensus.write_problem)
 
     @property
-    def scheduler(self) -> SelfplayScheduler:
-        """The selfplay scheduler for the current settings."""
-        return self.deciders.scheduler
-
-    @property
     def training(self) -> TrainingCoordinator:
         """The training coordinator for the current settings."""
         return self.deciders.training
-
-    @property
-    def rollbacks(self) -> RollbackManager:
-        """The decider of automatic rollbacks for the current settings."""
-        return self.deciders.rollbacks
 
     @property
     def net_reports(self) -> ChampionInstallReports:

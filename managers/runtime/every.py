@@ -8,14 +8,11 @@ running event loop (tests use a loop with virtual time). Errors propagate to the
 import asyncio
 import math
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, NoReturn
+from typing import NoReturn
 from weakref import WeakKeyDictionary
 
 from managers.runtime.service import Beat, Service
 from ringrift_core.errors import InvalidArgumentError
-
-if TYPE_CHECKING:  # commands import this package, and start faster without numpy
-    import numpy as np
 
 # The time from which ticks are counted, for each event loop.
 _ORIGINS: WeakKeyDictionary[asyncio.AbstractEventLoop, float] = WeakKeyDictionary()
@@ -26,21 +23,18 @@ async def every(
     action: Callable[[], Awaitable[object]],
     *,
     timeout_s: float,
-    jitter: float = 0.0,
-    rng: "np.random.Generator | None" = None,
     wake: asyncio.Event | None = None,
     min_interval_s: float = 0.0,
     beat: Callable[[], None] | None = None,
 ) -> NoReturn:
     """Run `action` at once and then at every tick, until cancelled; runs never overlap.
 
-    Each tick is delayed by a random share of the interval, up to `jitter`, drawn from `rng`. Setting `wake`, which is
-    cleared before each run, starts the next run early, but not within `min_interval_s` of the start of the last one.
-    `beat` is called after each run. A run that takes longer than `timeout_s` is cancelled and raises TimeoutError.
-    A callable `interval_s` is read after each run. Invalid intervals or jitter raise InvalidArgumentError.
+    Setting `wake`, which is cleared before each run, starts the next run early, but not within `min_interval_s` of the
+    start of the last one. `beat` is called after each run. A run that takes longer than `timeout_s` is cancelled and
+    raises TimeoutError. A callable `interval_s` is read after each run. Invalid intervals raise InvalidArgumentError.
     """
     get_interval_s = interval_s if callable(interval_s) else lambda: interval_s
-    _validate_timing(get_interval_s(), jitter, min_interval_s, has_rng=rng is not None)
+    _validate_timing(get_interval_s(), min_interval_s)
     time = asyncio.get_running_loop().time
     origin = _tick_origin()
     while True:
@@ -53,8 +47,6 @@ async def every(
             beat()
 
         due = next_tick_time(origin, get_interval_s(), time())
-        if rng is not None:
-            due += jitter * get_interval_s() * float(rng.random())
         await _sleep_until_due_or_woken(wake, due)
         too_early_s = started_at + min_interval_s - time()
         if too_early_s > 0:
@@ -112,12 +104,8 @@ async def _sleep_until_due_or_woken(wake: asyncio.Event | None, due: float) -> N
         timer.cancel()
 
 
-def _validate_timing(interval_s: float, jitter: float, min_interval_s: float, *, has_rng: bool) -> None:
+def _validate_timing(interval_s: float, min_interval_s: float) -> None:
     if not (0 < interval_s < math.inf and 0 <= min_interval_s <= interval_s):
         raise InvalidArgumentError(
             f"a loop needs 0 <= min_interval_s <= interval_s, not {min_interval_s} and {interval_s}"
-        )
-    if not 0 <= jitter < 1 or (jitter > 0 and not has_rng):
-        raise InvalidArgumentError(
-            f"jitter must be a fraction of the interval (less than 1) and requires an rng; got {jitter}"
         )

@@ -106,10 +106,6 @@ class Supervisor:
         if error is None:
             self._raise_fatal()
 
-    def request_stop(self) -> None:
-        """Begin to stop everything; `ended` waits until that is done."""
-        self._stop_requested.set()
-
     async def ended(self) -> None:
         """Wait until everything has stopped. Raise ServiceFailedError if a critical service was given up."""
         await self._ended.wait()

@@ -5,7 +5,6 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Any
 
-import numpy as np
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -76,13 +75,6 @@ def test_a_run_that_ends_on_a_beat_waits_for_the_next_one():
     assert runs_of(35, sleeps(10)) == [0, 20, 30]
 
 
-def test_jitter_delays_beats_and_does_not_add_up():
-    began = runs_of(2000, jitter=0.5, rng=np.random.default_rng(1))
-    late = [at - 10 * number for number, at in enumerate(began)][1:]
-    assert 0 <= min(late) < 0.5
-    assert 4.5 < max(late) < 5
-
-
 def test_a_wake_asks_for_a_run_at_once_and_moves_no_beat():
     wake = asyncio.Event()
 
@@ -132,7 +124,7 @@ def test_an_error_of_a_run_goes_through_and_its_end_is_not_told():
 
 @pytest.mark.parametrize(
     ("interval_s", "options"),
-    [(0.0, {}), (10.0, {"min_interval_s": 11.0}), (10.0, {"jitter": 0.1}), (10.0, {"jitter": 1.0, "rng": 1})],
+    [(0.0, {}), (10.0, {"min_interval_s": 11.0})],
 )
 def test_an_impossible_rhythm_is_refused(interval_s: float, options: dict[str, Any]):
     async def action() -> None:

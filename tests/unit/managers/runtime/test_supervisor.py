@@ -189,16 +189,6 @@ def test_an_ended_supervisor_raises_though_nobody_waited_for_it():
         run_virtual(main())
 
 
-def test_a_wish_to_stop_ends_everything_without_an_error():
-    async def main() -> float:
-        async with Supervisor([Journal().service("STATE", critical=True)], np.random.default_rng(1)) as supervisor:
-            asyncio.get_running_loop().call_later(3, supervisor.request_stop)
-            await supervisor.ended()
-        return now()
-
-    assert run_virtual(main()) == 3
-
-
 def test_cancelling_ends_everything_and_leaves_no_task():
     journal = Journal()
 
