@@ -84,15 +84,9 @@ class SqliteDatabase:
         """Run the block as one exclusive transaction, rolled back when it raises. Creates a missing file."""
         if not self.path.exists():
             self._create_atomically()
-        with self._translate_errors(), closing(self._open()) as connection:
+        with self._translate_errors(), closing(self._open()) as connection, connection:
             connection.execute("BEGIN IMMEDIATE")
-            try:
-                yield connection
-            except BaseException:
-                if connection.in_transaction:  # SQLite has rolled back already when the disk is full
-                    connection.execute("ROLLBACK")
-                raise
-            connection.execute("COMMIT")
+            yield connection
 
     def _open(self) -> sqlite3.Connection:
         if self.path.stat().st_size == 0:

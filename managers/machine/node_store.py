@@ -6,10 +6,11 @@ deletes those that are too old, or that come from a clock that was ahead.
 """
 
 import json
+import logging
 import os
 import sqlite3
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from dataclasses import astuple, dataclass
 from pathlib import Path
 from typing import Any
@@ -54,7 +55,8 @@ TIME_MAX = 1e12  # unix seconds
 BUSY_S = 5.0  # how long to wait for a lock, which only a person who inspects the file should hold
 
 Json = bool | int | float | str | list["Json"] | dict[str, "Json"] | None
-StoreAction = Callable[[sqlite3.Connection], None]
+
+logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,30 +117,82 @@ class NodeStore:
                 self.close()
                 damaged_path = self._move_damaged_file()
                 self._connect()
-                return f"{self.path}: damaged ({error}); moved to {damaged_path.name} and replaced by a new one"
+                warning = f"{self.path}: damaged ({error}); moved to {damaged_path.name} and replaced by a new one"
+                logger.warning("%s", warning)
+                return warning
             except BaseException:
                 self.close()
                 raise
         return ""
 
-    def run_transaction(self, actions: Sequence[StoreAction]) -> None:
-        """Run the actions in one transaction: all are on the disk when this returns, none when it raises.
+    def write_metadata(self, facts: Mapping[str, Json]) -> None:
+        """Store metadata by name. A value of None deletes its entry.
 
-        Raise InvalidArgumentError or PreconditionError if one of the actions is not allowed.
+        Raise InvalidArgumentError for an invalid name or value, and PreconditionError for too many entries.
         """
-        connection = self._require_connection()
-        with translate_sqlite_errors(self.path, NAME, DAMAGED):
-            connection.execute("BEGIN IMMEDIATE")
-            try:
-                for action in actions:
-                    action(connection)
-                connection.execute("COMMIT")
-            except BaseException as error:
-                if connection.in_transaction:  # when the disk is full SQLite has rolled back automatically
-                    connection.execute("ROLLBACK")
-                if isinstance(error, OverflowError | ValueError | sqlite3.InterfaceError):
-                    raise InvalidArgumentError(f"{self.path}: cannot be saved: {error}") from error
-                raise
+        with self._transaction() as connection:
+            for name, value in facts.items():
+                text = _encode_value(name, value)
+                if text is None:
+                    connection.execute("DELETE FROM node_meta WHERE name = ?", (name,))
+                    continue
+                # The epoch only ever grows. Any other value is replaced.
+                connection.execute(
+                    "INSERT INTO node_meta VALUES (?1, ?2) ON CONFLICT (name) DO UPDATE SET value = "
+                    "CASE WHEN ?1 = ?3 THEN max(CAST(value AS INTEGER), CAST(?2 AS INTEGER)) ELSE ?2 END",
+                    (name, text, EPOCH),
+                )
+            (count,) = connection.execute("SELECT count(*) FROM node_meta").fetchone()
+            if count > FACTS_MAX:
+                raise PreconditionError(f"a node's local database can hold at most {FACTS_MAX} entries; delete some")
+
+    def write_sample(self, sample: ResourceSample) -> None:
+        """Store the machine's load and free memory; the last sample of a minute is kept."""
+        if not 0 <= sample.at < TIME_MAX:
+            raise InvalidArgumentError(f"a sample's time must be in unix seconds, not {sample.at}")
+        minute = int(sample.at // MINUTE_S)
+        with self._transaction() as connection:
+            connection.execute(
+                "INSERT OR REPLACE INTO resource_samples VALUES (?, ?, ?, ?, ?, ?, ?, ?)", (minute, *astuple(sample))
+            )
+            connection.execute(
+                "DELETE FROM resource_samples WHERE at < ? OR at > ?", (sample.at - SAMPLES_S, sample.at + AHEAD_S)
+            )
+
+    def count_refusals(self, code: str, count: int, at: float) -> None:
+        """Add `count` to the requests that were refused with this error code in the hour of `at`."""
+        hour = int(at // HOUR_S)
+        name = code[:NAME_CHARS_MAX]
+        if not 0 < count <= COUNT_MAX:
+            raise InvalidArgumentError(f"the number of refused requests must be from 1 to {COUNT_MAX}, not {count}")
+
+        with self._transaction() as connection:
+            rows = connection.execute("SELECT code FROM refusals WHERE hour = ?", (hour,))
+            known_codes = {row[0] for row in rows} - {OTHER}
+            stored_code = name if name in known_codes or len(known_codes) < CODES_MAX else OTHER
+            connection.execute(
+                "INSERT INTO refusals VALUES (?, ?, ?) "
+                "ON CONFLICT (hour, code) DO UPDATE SET count = count + excluded.count",
+                (hour, stored_code, count),
+            )
+            first_hour = int((at - REFUSALS_S) // HOUR_S)
+            last_hour = int((at + AHEAD_S) // HOUR_S)
+            connection.execute("DELETE FROM refusals WHERE hour < ? OR hour > ?", (first_hour, last_hour))
+
+    def write_breakers(self, rows: Iterable[StoredCircuit]) -> None:
+        """Replace the stored states of the circuit breakers."""
+        with self._transaction() as connection:
+            connection.execute("DELETE FROM breakers")
+            connection.executemany("INSERT INTO breakers VALUES (?, ?, ?, ?)", map(astuple, rows))
+
+    def write_records(self, kind: str, records: Mapping[str, str | None]) -> None:
+        """Store records by name; None deletes one. The caller bounds their number."""
+        with self._transaction() as connection:
+            connection.execute(RECORDS_TABLE)
+            for name, value in records.items():
+                connection.execute("DELETE FROM records WHERE kind = ? AND name = ?", (kind, name))
+                if value is not None:
+                    connection.execute("INSERT INTO records VALUES (NULL, ?, ?, ?)", (kind, name, value))
 
     def read_metadata(self) -> dict[str, Json]:
         """Read all metadata entries, by name."""
@@ -181,6 +235,17 @@ class NodeStore:
         if connection is not None:
             with suppress(sqlite3.Error):  # everything that was acknowledged is on the disk
                 connection.close()
+
+    @contextmanager
+    def _transaction(self) -> Iterator[sqlite3.Connection]:
+        """Run the block as one transaction, which is on the disk when it ends, and rolled back if it raises."""
+        connection = self._require_connection()
+        with translate_sqlite_errors(self.path, NAME, DAMAGED), connection:
+            connection.execute("BEGIN IMMEDIATE")
+            try:
+                yield connection
+            except (OverflowError, ValueError, sqlite3.InterfaceError) as error:
+                raise InvalidArgumentError(f"{self.path}: cannot be saved: {error}") from error
 
     def _query(self, query: str, *parameters: object) -> list[Any]:
         with translate_sqlite_errors(self.path, NAME, DAMAGED):
@@ -233,96 +298,6 @@ class NodeStore:
                 os.replace(f"{self.path}{suffix}", f"{damaged_path}{suffix}")
         self.path.replace(damaged_path)
         return damaged_path
-
-
-def put_metadata_action(facts: Mapping[str, Json]) -> StoreAction:
-    """Return an action that stores metadata by name.
-
-    A value of None deletes its entry. Raise InvalidArgumentError for an invalid name or value.
-    """
-    texts = {name: _encode_value(name, value) for name, value in facts.items()}
-
-    def act(connection: sqlite3.Connection) -> None:
-        for name, text in texts.items():
-            if text is None:
-                connection.execute("DELETE FROM node_meta WHERE name = ?", (name,))
-                continue
-            # The epoch only ever grows. Any other value is replaced.
-            connection.execute(
-                "INSERT INTO node_meta VALUES (?1, ?2) ON CONFLICT (name) DO UPDATE SET value = "
-                "CASE WHEN ?1 = ?3 THEN max(CAST(value AS INTEGER), CAST(?2 AS INTEGER)) ELSE ?2 END",
-                (name, text, EPOCH),
-            )
-        (count,) = connection.execute("SELECT count(*) FROM node_meta").fetchone()
-        if count > FACTS_MAX:
-            raise PreconditionError(f"a node's local database can hold at most {FACTS_MAX} entries; delete some")
-
-    return act
-
-
-def put_sample_action(sample: ResourceSample) -> StoreAction:
-    """Return a database action that stores the machine's load and free memory; the last sample of a minute is kept."""
-    if not 0 <= sample.at < TIME_MAX:
-        raise InvalidArgumentError(f"a sample's time must be in unix seconds, not {sample.at}")
-    minute = int(sample.at // MINUTE_S)
-
-    def act(connection: sqlite3.Connection) -> None:
-        connection.execute(
-            "INSERT OR REPLACE INTO resource_samples VALUES (?, ?, ?, ?, ?, ?, ?, ?)", (minute, *astuple(sample))
-        )
-        connection.execute(
-            "DELETE FROM resource_samples WHERE at < ? OR at > ?", (sample.at - SAMPLES_S, sample.at + AHEAD_S)
-        )
-
-    return act
-
-
-def count_refusals_action(code: str, count: int, at: float) -> StoreAction:
-    """Return a database action that adds `count` to the requests refused with this error code in the hour of `at`."""
-    hour = int(at // HOUR_S)
-    name = code[:NAME_CHARS_MAX]
-    if not 0 < count <= COUNT_MAX:
-        raise InvalidArgumentError(f"the number of refused requests must be from 1 to {COUNT_MAX}, not {count}")
-
-    def act(connection: sqlite3.Connection) -> None:
-        known_codes = {row[0] for row in connection.execute("SELECT code FROM refusals WHERE hour = ?", (hour,))} - {
-            OTHER
-        }
-        stored_code = name if name in known_codes or len(known_codes) < CODES_MAX else OTHER
-        connection.execute(
-            "INSERT INTO refusals VALUES (?, ?, ?) "
-            "ON CONFLICT (hour, code) DO UPDATE SET count = count + excluded.count",
-            (hour, stored_code, count),
-        )
-        first_hour = int((at - REFUSALS_S) // HOUR_S)
-        last_hour = int((at + AHEAD_S) // HOUR_S)
-        connection.execute("DELETE FROM refusals WHERE hour < ? OR hour > ?", (first_hour, last_hour))
-
-    return act
-
-
-def put_breakers_action(rows: Iterable[StoredCircuit]) -> StoreAction:
-    """Return a database action that replaces the stored states of the circuit breakers."""
-    values = [astuple(row) for row in rows]
-
-    def act(connection: sqlite3.Connection) -> None:
-        connection.execute("DELETE FROM breakers")
-        connection.executemany("INSERT INTO breakers VALUES (?, ?, ?, ?)", values)
-
-    return act
-
-
-def put_records_action(kind: str, records: Mapping[str, str | None]) -> StoreAction:
-    """Return a database action that stores records by name; None deletes one. The caller bounds their number."""
-
-    def act(connection: sqlite3.Connection) -> None:
-        connection.execute(RECORDS_TABLE)
-        for name, value in records.items():
-            connection.execute("DELETE FROM records WHERE kind = ? AND name = ?", (kind, name))
-            if value is not None:
-                connection.execute("INSERT INTO records VALUES (NULL, ?, ?, ?)", (kind, name, value))
-
-    return act
 
 
 def _encode_value(name: str, value: Json) -> str | None:

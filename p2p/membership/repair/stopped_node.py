@@ -1,17 +1,14 @@
 """Locks the folder of a stopped node, and reads and changes its stored facts, for commands that repair a node."""
 
-import asyncio
-import time
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, closing, contextmanager
 from datetime import datetime
 from pathlib import Path
 
 from managers.log.disk import DiskFolder
 from managers.machine.format_versions import check_and_record_versions
 from managers.machine.node_folder import NodeFolder
-from managers.machine.node_store import Json
-from managers.machine.state_manager import StateManager
+from managers.machine.node_store import Json, NodeStore
 from ringrift_core.errors import RingriftError
 from ringrift_core.storage import fsync_folder
 
@@ -41,26 +38,18 @@ def lock_stopped_node(root: Path) -> Iterator[NodeFolder]:
         yield folder
 
 
-def read_node_facts(folder: NodeFolder, monotonic: Callable[[], float] = time.monotonic) -> dict[str, Json]:
+def read_node_facts(folder: NodeFolder) -> dict[str, Json]:
     """Read the facts that a node stores outside the replicated state."""
-
-    async def read() -> dict[str, Json]:
-        async with StateManager(folder.node_state, monotonic) as store:
-            return await store.load_state()
-
-    return asyncio.run(read())
+    with closing(NodeStore(folder.node_state)) as store:
+        store.open()
+        return store.read_metadata()
 
 
-def write_node_facts(
-    folder: NodeFolder, facts: Mapping[str, Json], monotonic: Callable[[], float] = time.monotonic
-) -> None:
+def write_node_facts(folder: NodeFolder, facts: Mapping[str, Json]) -> None:
     """Durably store facts of a node by name. A value of None deletes the fact."""
-
-    async def write() -> None:
-        async with StateManager(folder.node_state, monotonic) as store:
-            await store.save_state(facts)
-
-    asyncio.run(write())
+    with closing(NodeStore(folder.node_state)) as store:
+        store.open()
+        store.write_metadata(facts)
 
 
 def rename_folder_aside(path: Path, label: str, at: datetime) -> Path:

@@ -15,7 +15,7 @@ async def keep_for_ever(path: Path, number: int) -> None:
     """Keep one fact after the other, of which 20 are there at a time, and count refusals beside."""
     async with StateManager(path, lambda: 1.9e9) as state:
         while True:
-            await asyncio.gather(state.save_state({f"f{number % 20}": number}), state.count_refusal("a"))
+            await asyncio.gather(state.count_refusal("a"), state.save_state({f"f{number % 20}": number}))
             os.write(sys.stdout.fileno(), f"{number}\n".encode())
             number += 1
 

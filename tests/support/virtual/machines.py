@@ -15,7 +15,6 @@ from functools import partial
 from types import SimpleNamespace
 
 from managers.log.disk import DiskFile
-from managers.machine import state_manager
 from managers.machine.gpu_probe import GpuProbe, GpuSnapshot
 from managers.machine.hardware import CpuAndBootInfo, read_cpu_and_boot_id
 from managers.rental.traffic_costs import TrafficCounters
@@ -50,23 +49,6 @@ class Machine:
     cores: int = CORES
     traffic: TrafficCounters = field(default_factory=lambda: TrafficCounters(received_bytes=0, sent_bytes=0))
     gpus: GpuSnapshot = field(default_factory=GpuSnapshot)
-
-
-class InlineStateManager(state_manager.StateManager):
-    """Without its thread, which the virtual clock would not wait for."""
-
-    async def __aenter__(self):
-        self.note = self._store.open()
-        return self
-
-    async def __aexit__(self, *_):
-        self._store.close()
-
-    async def _submit_and_wait(self, action, read):
-        loop = asyncio.get_running_loop()
-        call = state_manager._StoreCall(loop, loop.create_future(), action, read)
-        self._execute_batch([call])
-        return await call.future
 
 
 class InlineExecutor(Executor):
@@ -138,7 +120,7 @@ def install_machines(patch, scheduler):
     }
     rebind(patch, replacements)
     patch.setattr(socket.socket, "__init__", open_owned_socket)
-    patch.setattr("p2p.node.orchestrator.StateManager", InlineStateManager)
+    patch.setattr("managers.machine.state_manager.ThreadPoolExecutor", InlineExecutor)
     patch.setattr("managers.log.local_consensus.ThreadPoolExecutor", InlineExecutor)
     patch.setattr("managers.files.shard_table.ThreadPoolExecutor", InlineExecutor)
     patch.setattr("p2p.transport.server.local_proxy._find_running_proxies", lambda *_: ())

@@ -11,9 +11,6 @@ from managers.machine.node_store import (
     COUNT_MAX,
     NodeStore,
     ResourceSample,
-    count_refusals_action,
-    put_metadata_action,
-    put_records_action,
 )
 from managers.machine.resource_monitor import ResourceSnapshot
 from ringrift_core.errors import InvalidArgumentError, StorageError
@@ -39,13 +36,13 @@ def test_a_sample_sums_the_memory_and_averages_the_load_of_working_gpus():
 def test_the_replacement_of_a_damaged_file_works_at_once(store):
     store.path.write_bytes(b"noise" * 100)
     assert "moved to node.db.damaged" in store.open()
-    store.run_transaction([put_metadata_action({"a": 1})])
+    store.write_metadata({"a": 1})
     assert store.read_metadata() == {"a": 1}
 
 
 def test_a_stored_value_that_is_not_json_is_reported_as_damage(store):
     store.open()
-    store.run_transaction([lambda connection: connection.execute("INSERT INTO node_meta VALUES ('a', '{')")])
+    store._query("INSERT INTO node_meta VALUES ('a', '{')")
     with pytest.raises(StorageError, match="not valid JSON"):
         store.read_metadata()
 
@@ -61,15 +58,16 @@ def test_any_trace_of_another_program_keeps_the_file_closed(store, trace):
 
 
 @pytest.mark.parametrize("count", [0, COUNT_MAX + 1])
-def test_an_impossible_number_of_refusals_is_not_counted(count):
+def test_an_impossible_number_of_refusals_is_not_counted(store, count):
     with pytest.raises(InvalidArgumentError, match="must be from 1 to"):
-        count_refusals_action("busy", count, 0.0)
+        store.count_refusals("busy", count, 0.0)
 
 
 def test_records_are_replaced_and_deleted_within_their_kind(store):
     store.open()
     assert store.read_records("job") == {}
-    store.run_transaction([put_records_action(kind, {"a": "1", "b": "2", "c": "3"}) for kind in ("job", "file")])
-    store.run_transaction([put_records_action("job", {"a": "new", "b": None})])
+    for kind in ("job", "file"):
+        store.write_records(kind, {"a": "1", "b": "2", "c": "3"})
+    store.write_records("job", {"a": "new", "b": None})
     assert list(store.read_records("job").items()) == [("c", "3"), ("a", "new")]
     assert store.read_records("file") == {"a": "1", "b": "2", "c": "3"}

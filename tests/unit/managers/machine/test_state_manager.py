@@ -38,11 +38,6 @@ def path(tmp_path: Path) -> Path:
     return tmp_path / "data" / "node.sqlite"
 
 
-@pytest.fixture(autouse=True)
-def no_pauses(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(state_manager, "BATCH_S", 0.0)
-
-
 def during(path: Path, work: Callable[[StateManager], Awaitable[object]], clock=lambda: NOW):
     """What a piece of work returns, in one life of a node."""
 
@@ -289,9 +284,7 @@ def test_a_folder_in_the_way_is_said(path: Path):
 
 def test_a_full_disk_refuses_writes_and_reads_go_on(path: Path):
     def pages(state: StateManager, number: int) -> Awaitable[object]:
-        return state._read(
-            lambda store: store._require_connection().execute(f"PRAGMA max_page_count = {number}").fetchall()
-        )
+        return state._call(state._store._query, f"PRAGMA max_page_count = {number}")
 
     async def work(state: StateManager) -> list[object]:
         await state.save_state({"a": 1})
@@ -331,25 +324,6 @@ def test_sqlite_is_touched_by_the_threads_own_thread_only(path: Path, monkeypatc
     assert named.get("check_same_thread", True) is True
 
 
-def test_a_thousand_writes_share_few_transactions_and_all_are_there(path: Path, monkeypatch: pytest.MonkeyPatch):
-    transactions: list[int] = []
-    write = NodeStore.run_transaction
-
-    def counted(store: NodeStore, actions) -> None:
-        transactions.append(len(actions))
-        write(store, actions)
-
-    monkeypatch.setattr(NodeStore, "run_transaction", counted)
-
-    async def work(state: StateManager) -> None:
-        await asyncio.gather(*(state.count_refusal(f"code {number % 7}") for number in range(1000)))
-
-    during(path, work)
-    assert sum(transactions) == 1000
-    assert len(transactions) < 50
-    assert sum(it.count for it in during(path, lambda state: state.refusals())) == 1000
-
-
 def test_a_read_sees_the_writes_that_were_acknowledged_before(path: Path):
     async def work(state: StateManager) -> list[object]:
         seen: list[object] = []
@@ -366,18 +340,18 @@ class Hang:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.reached, self.go = threading.Event(), threading.Event()
-        write = NodeStore.run_transaction
+        write = NodeStore.count_refusals
 
-        def slow(store: NodeStore, actions) -> None:
+        def slow(store: NodeStore, *arguments) -> None:
             self.reached.set()
             self.go.wait(30)
-            write(store, actions)
+            write(store, *arguments)
 
-        monkeypatch.setattr(NodeStore, "run_transaction", slow)
+        monkeypatch.setattr(NodeStore, "count_refusals", slow)
 
 
 def test_what_waits_for_the_disk_is_bounded(path: Path, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(state_manager, "WAITING_MAX", 3)
+    monkeypatch.setattr(state_manager, "WAITING_MAX", 4)
     hang = Hang(monkeypatch)
 
     async def work(state: StateManager) -> list[object]:
@@ -385,7 +359,7 @@ def test_what_waits_for_the_disk_is_bounded(path: Path, monkeypatch: pytest.Monk
         await asyncio.to_thread(hang.reached.wait, 30)
         others = [asyncio.ensure_future(state.count_refusal("a")) for _ in range(4)]
         await asyncio.sleep(0)
-        with pytest.raises(BusyError, match="3 calls are already waiting"):
+        with pytest.raises(BusyError, match="4 calls are already waiting"):
             await others[3]
         hang.go.set()
         return list(await asyncio.gather(first, *others[:3]))
@@ -419,10 +393,9 @@ def test_closing_waits_for_a_hung_disk_only_so_long(path: Path, monkeypatch: pyt
             await asyncio.to_thread(hang.reached.wait, 30)
             second = asyncio.ensure_future(state.count_refusal("a"))
             await asyncio.sleep(0)
-        with pytest.raises(StorageError, match="the store was closed before this call finished"):
-            await second
+        assert not first.done()
         hang.go.set()
-        await first  # it was being written; the disk has answered since
+        await asyncio.gather(first, second)
 
     asyncio.run(life())
 
@@ -444,16 +417,18 @@ def test_an_opening_that_hangs_is_given_up(path: Path, monkeypatch: pytest.Monke
     go = threading.Event()
     monkeypatch.setattr(NodeStore, "open", lambda _: str(go.wait(30)))
     try:
-        with pytest.raises(StorageError, match="has not responded"):
+        with pytest.raises(StorageError, match="no response within"):
             during(path, nothing)
     finally:
         go.set()
 
 
-def test_a_crash_of_the_thread_fails_the_call_in_progress_without_blaming_the_disk(path, monkeypatch):
-    reported = threading.Event()
-    monkeypatch.setattr(threading, "excepthook", lambda _: reported.set())
+def test_a_bug_fails_only_its_own_call_and_does_not_blame_the_disk(path, monkeypatch):
     monkeypatch.setattr(NodeStore, "read_metadata", lambda _: 1 / 0)
-    with pytest.raises(StorageError, match="internal error: ZeroDivisionError"):
-        during(path, lambda state: state.load_state())
-    assert reported.wait(state_manager.CALL_TIMEOUT_S)
+
+    async def work(state: StateManager) -> int:
+        with pytest.raises(ZeroDivisionError):
+            await state.load_state()
+        return await state.get_cluster_epoch()
+
+    assert during(path, work) == 0

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from managers.machine import state_manager
 from managers.machine.node_store import RefusedRequestCount, ResourceSample
 from managers.machine.resource_monitor import ResourceSnapshot
 from managers.machine.state_manager import StateManager
@@ -76,7 +75,6 @@ def test_samples_the_epoch_and_circuits_are_there_in_the_next_life(tmp_path: Pat
 def test_a_file_that_cannot_be_written_is_told_once_and_tried_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ):
-    monkeypatch.setattr(state_manager, "BATCH_S", 0.0)
     world, full = World(), [True]
     world.resources = ResourceSnapshot(1, 2, 3, 4, 5.0, 6, 7)
     add = StateManager.add_sample
@@ -104,8 +102,7 @@ def test_a_file_that_cannot_be_written_is_told_once_and_tried_again(
     assert [it.getMessage() for it in caplog.records] == ["this node's local state cannot be saved: the disk is full"]
 
 
-def test_the_samples_foresee_when_the_disk_is_full(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(state_manager, "BATCH_S", 0.0)
+def test_the_samples_foresee_when_the_disk_is_full(tmp_path: Path):
     world = World()
 
     async def life() -> None:
