@@ -74,10 +74,7 @@ class AutoScaler:
         elif not cluster.work:
             message = ": ".join(filter(None, ("additional machines would be idle", cluster.limit_reason)))
         elif now < ledger.trusted_from:
-            message = (
-                f"another node may have just rented machines; waiting up to {ledger.trusted_from - now:.0f} s for "
-                "the providers to list them"
-            )
+            message = "another node may have just rented machines; waiting for the providers to list them"
         elif pause := _failure_backoff_reason(ledger, now):
             message = pause
         elif count >= plan.max_nodes:
@@ -215,10 +212,9 @@ def _failure_backoff_reason(ledger: Ledger, now: float) -> str:
     """Why the next machine has to wait after failures in a row; "" if it need not."""
     failures = max(ledger.failed_starts, ledger.useless)
     pause_s = backoff_s(PAUSE_S, failures - FAILURES, PAUSE_MAX_S) if failures >= FAILURES else 0.0
-    left_s = ledger.failed_at + pause_s - now
-    if not pause_s or left_s <= 0:
+    if not pause_s or now >= ledger.failed_at + pause_s:
         return ""
     problem = "stayed idle although there was work, or were faulty"
     if ledger.failed_starts == failures:
         problem = "failed to start or were too expensive"
-    return f"{failures} machines in a row {problem}; trying again in {left_s:.0f} s"
+    return f"{failures} machines in a row {problem}; pausing for {pause_s:.0f} s"

@@ -1,7 +1,6 @@
 """Presents a rental to people: its machines and the steps of its proof, and the report of `rent --trial`."""
 
 import platform
-import re
 from collections.abc import Callable, Iterable
 
 from managers.rental.cost_report import CostReport, MachineCosts, explain_rental_end
@@ -48,9 +47,8 @@ class ProofProgress:
     def _show_wait(self, costs: CostReport) -> None:
         if not costs.waits or explain_rental_end(costs) is not None:
             return
-        reason = re.sub(r"[\d.]+", "", costs.waits)  # a countdown is no new reason
-        if reason != self._wait_reason:
-            self._wait_reason = reason
+        if costs.waits != self._wait_reason:
+            self._wait_reason = costs.waits
             status = "not renting more machines" if costs.machines else "no machine is rented yet"
             self._show(make_printable(f"{status}: {costs.waits}"))
 

@@ -55,11 +55,11 @@ def test_machines_count_in_every_phase():
         ({"end_all_at": 1.0}, "all machines are being shut down"),
         (
             {"trusted_from": 1_000_100.0},
-            "another node may have just rented machines; waiting up to 100 s for the providers to list them",
+            "another node may have just rented machines; waiting for the providers to list them",
         ),
         (
             {"failed_starts": 4, "failed_at": 999_990.0},
-            "4 machines in a row failed to start or were too expensive; trying again in 110 s",
+            "4 machines in a row failed to start or were too expensive; pausing for 120 s",
         ),
         ({"plan": PLAN.model_copy(update={"machines": ()})}, "no machines are wanted"),
     ],

@@ -65,7 +65,7 @@ def test_machines_that_do_nothing_although_there_is_work_are_counted_until_one_w
     assert it.ledger.useless == 3
     decider, work = AutoScaler(it.settings), ClusterView(work="games")
     found = [decider.decide_scale_up(it.ledger, work, it.now)[1] for _ in range(2)]
-    assert found[1] == "3 machines in a row stayed idle although there was work, or were faulty; trying again in 60 s"
+    assert found[1] == "3 machines in a row stayed idle although there was work, or were faulty; pausing for 60 s"
     it.join("dd")
     it.look(aa=0, bb=0, cc=0, dd=1)
     assert it.ledger.useless == 0
