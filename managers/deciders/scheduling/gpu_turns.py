@@ -11,8 +11,8 @@ from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import JobStatus
 from ringrift_core.config.schema import Settings
 
-TURN_SHARE = 0.5  # of `selfplay.minutes_per_job`; in the rest of that time, a slow game can finish enough games
-SHORT_TURNS = 3  # a game's first turns grow to the full length, so that all games soon have a net to test
+TURN_SHARE = 0.75  # of `selfplay.minutes_per_job`; in the rest of that time, a slow game can finish enough games
+SHORT_TURNS = 5  # a game's first turns grow to the full length, so that all games soon have a net to test
 IDLE_S = 60.0  # runs do not wait for turns once no job has had a GPU for this long
 
 
