@@ -53,5 +53,6 @@ class ClusterView:
     progress: Mapping[str, GameProgress] | None = None  # by active game; None if `rental.follow_gains` is off
     settings_revision: int = 0
     paused_games: tuple[str, ...] = ()  # `ClusterState.rental_paused_games`
+    rental_ends_at: float = 0.0  # `ClusterState.rental_ends_at`
     final_tests_at: float = 0.0  # `ClusterState.final_tests_at`
     trained_elo: float = 0.0  # the sum of the champions' Elo above the bundled and other supplied nets

@@ -12,12 +12,15 @@ from managers.rental.ledger import STAYING, Ledger, Rental, RentalPhase
 from managers.rental.ledger_updates import record_failed_start, with_phase
 from managers.rental.typed_replace import replace
 from ringrift_core.config.rental_section import RentalSettings
-from ringrift_core.units import HOUR_S, MINUTE_S
+from ringrift_core.units import DAY_S, HOUR_S, MINUTE_S
 
 ENDING_PROOFS = 10  # the budget reserves this multiple of `proof_seconds` for destroying, since providers fail
 RELEASE_S = 1.0  # each further machine delays the average end by this much, due to the providers' rate limits
 SURPLUS_S = 1800.0  # a bottleneck must last this long, so that its measurement reflects the previous release
 USEFUL_STARTS = 2  # a machine is rented only if the budget lasts for this multiple of the longest start
+# The expected end is announced again when it has moved by this share of the time left, and by at least this long.
+FORECAST_TOLERANCE = 0.05
+FORECAST_TOLERANCE_S = 300.0
 ALIVE = frozenset({RentalPhase.STARTING, RentalPhase.JOINED, RentalPhase.DRAINING})
 
 
@@ -97,6 +100,16 @@ def expected_runway_s(ledger: Ledger) -> float:
     """Return the seconds until the budget is used up, if the bill shows nothing that the ledger lacks."""
     rate = ledger.running_hourly_price + ledger.hourly_traffic_cost
     return ledger.unspent_dollars / rate * HOUR_S if rate else float("inf")
+
+
+def forecast_end(ledger: Ledger, announced_at: float, now: float) -> float:
+    """Return when the budget will be spent, or 0 if not within a day. Keeps `announced_at` if it is close."""
+    rate = ledger.running_hourly_price + ledger.hourly_traffic_cost
+    left_s = ledger.spendable_dollars / rate * HOUR_S if rate else float("inf")
+    if left_s > DAY_S:
+        return 0.0
+    tolerance_s = max(FORECAST_TOLERANCE_S, FORECAST_TOLERANCE * left_s)
+    return announced_at if abs(now + left_s - announced_at) <= tolerance_s else now + left_s
 
 
 def surplus_machines(ledger: Ledger) -> list[Rental]:

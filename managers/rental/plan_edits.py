@@ -9,7 +9,6 @@ from math import ceil
 
 from managers.rental.gain_tracking import FIRST_MACHINES
 from managers.rental.ledger import BudgetAllowance, Ledger, RentalEndCause
-from managers.rental.provider import CORES_PER_GPU
 from managers.rental.typed_replace import replace
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan
 from ringrift_core.config.settings_catalog import format_yaml_value
@@ -18,6 +17,7 @@ from ringrift_core.config.settings_catalog import format_yaml_value
 FULL_FLEET_H = 5.0
 ALLOWANCE_DOLLARS_MAX = 1_000_000
 CHOSEN_GPUS = ("RTX 3090", "RTX 4090", "RTX 5090")  # small nets cannot use what data center GPUs charge more for
+CHOSEN_CORES = 8  # a GPU needs four; with no more, the matches of large boards fall hours behind their training
 CHOSEN_DISK_GB = 50  # holds the installation and the default quotas for shards and nets; twelve games fill 20 GB
 MACHINE_DOLLARS_PER_HOUR_MAX = 1.0
 CHEAP_MACHINE_DOLLARS_PER_HOUR = 0.2  # the limit on machines lets a fleet at this price reach the hourly limit
@@ -28,7 +28,7 @@ def plan_for_budget(dollars: float, providers: Iterable[str], spent_dollars: flo
     """Choose machine types and limits with which `dollars` more can be spent in a night at these providers."""
     hourly_limit = max(dollars / FULL_FLEET_H, FIRST_MACHINES * MACHINE_DOLLARS_PER_HOUR_MAX)
     hourly_limit = min(hourly_limit, CHOSEN_MACHINES_MAX * MACHINE_DOLLARS_PER_HOUR_MAX)
-    requirements = {"max_dollars_per_hour": MACHINE_DOLLARS_PER_HOUR_MAX, "min_cores_per_gpu": CORES_PER_GPU}
+    requirements = {"max_dollars_per_hour": MACHINE_DOLLARS_PER_HOUR_MAX, "min_cores_per_gpu": CHOSEN_CORES}
     machines = [
         MachineRequest.model_validate({"provider": provider, "gpu": gpu, "disk_gb": CHOSEN_DISK_GB, **requirements})
         for provider in providers

@@ -73,6 +73,7 @@ def build_cluster_view(
         progress=progress,
         settings_revision=0 if state.settings is None else state.settings.revision,
         paused_games=state.rental_paused_games,
+        rental_ends_at=state.rental_ends_at,
         final_tests_at=state.final_tests_at,
         trained_elo=sum(map(_measure_trained_elo, state.learners.values())),
     )

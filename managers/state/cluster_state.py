@@ -105,6 +105,7 @@ class ClusterState(StateRecord):
     last_rental_at: Time | None = optional_field(None)
     # When a machine was last ordered while the cluster had none. The gains of a rental are measured from here.
     rental_began_at: Time = optional_field(0.0)
+    rental_ends_at: Time = optional_field(0.0)  # when its budget will be spent; 0: no end is in sight
     # Nets that were trained before this time are tested, however little they have learned.
     final_tests_at: Time = optional_field(0.0)
     # Configurations that rented machines do not play, because their Elo has stopped rising. Other machines still play

@@ -183,6 +183,13 @@ class SetRentalPauses(StateRecord):
     games: Annotated[tuple[Game, ...], Field(max_length=len(CONFIG_KEYS))]
 
 
+class SetRentalEnd(StateRecord):
+    """Announce when the budget of the rental will be spent; 0 if no end is in sight."""
+
+    kind: Literal["set_rental_end"] = "set_rental_end"
+    at: Time
+
+
 class RequestFinalTests(StateRecord):
     """Have the newest nets tested now, because a rental or a timed run is about to end."""
 
@@ -448,7 +455,8 @@ CommandPayload = Annotated[
     | RevokeAdminToken | ReportTrustedAddress | SetSyncStrategy | StartExperiment | ReportExperimentSlots
     | DiscardNodeTrials | EndExperiment | AdoptVariant | TakeRole | YieldRole | SetVoters | ReportSelfplayCount
     | QualifyCandidate | QueueGauntlet | AddNet | Promote | RollBack | SuspendAutoRollbacks | HaltAll | ResumeAll
-    | ChangeSettings | SetBaseline | LabelNet | SetWithdrawal | SetRentalPauses | RequestFinalTests,
+    | ChangeSettings | SetBaseline | LabelNet | SetWithdrawal | SetRentalPauses | SetRentalEnd
+    | RequestFinalTests,
     Field(discriminator="kind"),
 ]  # fmt: skip
 

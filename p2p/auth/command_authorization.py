@@ -149,6 +149,7 @@ RIGHTS: Mapping[type, RightCheck] = {
     commands.RequestFinalTests: _is_trusted_sender,
     commands.SetWithdrawal: _can_withdraw,
     commands.Invite: _holds_renter_role,
+    commands.SetRentalEnd: _holds_renter_role,
     commands.SetRentalPauses: _holds_renter_role,
     commands.RevokeAdminToken: _is_about_sender,
     commands.RemoveMember: _can_remove_node,

@@ -16,7 +16,7 @@ from managers.rental.billing import bills, clock_steps
 from managers.rental.cluster_view import ClusterView
 from managers.rental.gain_tracking import follow_gains, needs_final_tests
 from managers.rental.ledger import Ledger, Rental, RentalPhase, Tunnel
-from managers.rental.limits import release_over_limits, release_unneeded
+from managers.rental.limits import forecast_end, release_over_limits, release_unneeded
 from managers.rental.machine_health import extend_deadlines_after_pause, update_rental_phases
 from managers.rental.offer_ranking import MatchedOffer
 from managers.rental.proof import failure_reports, machine_checks
@@ -88,6 +88,9 @@ class RenterClusterProtocol(Protocol):
 
     async def pause_games(self, games: tuple[str, ...]) -> None:
         """Keep rented machines from playing these games, and let them play all others."""
+
+    async def announce_end(self, at: float) -> None:
+        """Tell the cluster when the budget will be spent."""
 
     async def request_final_tests(self) -> None:
         """Have the newest nets tested now."""
@@ -388,7 +391,7 @@ class Renter:
         stop_times = actions.shutdowns_to_postpone(self.ledger, self._settings)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._publish_paused_games(cluster))
-            tasks.create_task(self._request_final_tests(cluster, now))
+            tasks.create_task(self._arrange_final_tests(cluster, now))
             tasks.create_task(run_concurrently(departed_nodes, self._remove_node, NODE_CALLS, UPKEEP_S))
             for name, provider in self._providers.items():
                 tasks.create_task(self._destroy_all(provider, [rental for rental in ending if rental.provider == name]))
@@ -425,13 +428,15 @@ class Renter:
         else:
             logger.info("games that are paused on rented machines: %s", ", ".join(games) or "none")
 
-    async def _request_final_tests(self, cluster: ClusterView, now: float) -> None:
-        if not needs_final_tests(self.ledger, cluster, now):
-            return
+    async def _arrange_final_tests(self, cluster: ClusterView, now: float) -> None:
+        ends_at = forecast_end(self.ledger, cluster.rental_ends_at, now)
         try:
-            await self._cluster.request_final_tests()
+            if needs_final_tests(self.ledger, cluster, now):
+                await self._cluster.request_final_tests()
+            if ends_at != cluster.rental_ends_at:
+                await self._cluster.announce_end(ends_at)
         except RingriftError as error:  # the next poll tries again
-            logger.warning("could not request the final tests yet: %s", error)
+            logger.warning("could not arrange the final tests yet: %s", error)
 
     async def _refresh_machine_lists(self, age_s: float = 0.0) -> None:
         """Read the machine lists that are older than `age_s`. An unused account is read only every SWEEP_S."""

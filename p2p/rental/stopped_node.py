@@ -44,6 +44,9 @@ class OfflineClusterStub:
     async def pause_games(self, games: tuple[str, ...]) -> None:
         """Do nothing, since no games are played."""
 
+    async def announce_end(self, at: float) -> None:
+        """Do nothing, since no nets are tested."""
+
     async def request_final_tests(self) -> None:
         """Do nothing, since no nets are tested."""
 

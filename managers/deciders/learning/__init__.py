@@ -30,5 +30,5 @@ Terms:
 
 starting_net.py brings in the bundled net and the champions of related games, and replaces a lost net.
 traffic_budgets.py slows the loop where traffic costs money, and evaluation_budget.py limits the time of all matches.
-measured_gains.py summarizes its progress.
+final_tests.py times the last tests of a rental, and measured_gains.py summarizes the progress.
 """

@@ -14,6 +14,7 @@ from managers.deciders.learning.evaluation_budget import (
     gauntlet_time_share,
     learning_owed_s,
 )
+from managers.deciders.learning.final_tests import final_test_at, would_delay_final_test
 from managers.deciders.learning.game_samples import trace_lineage
 from managers.deciders.learning.recipe import FULL_TIME_SHARE, Plan, current_plan
 from managers.state.cluster_state import ClusterState
@@ -89,8 +90,10 @@ class FeedbackLoopController:
     ) -> str:
         """Return why the time is better spent on learning than on a gauntlet, or "" if it is not."""
         untested_since = trace_lineage(learner).untested_since
-        if untested_since is not None and untested_since <= state.final_tests_at:
+        if untested_since is not None and untested_since <= final_test_at(state, learner.game, now):
             return ""
+        if is_first_attempt and would_delay_final_test(state, learner.game, now):
+            return "the next gauntlet is the last of this rental, and starts when training for it has ended"
         if is_first_attempt and (missing_draws := plan.draws_until_test.value):
             return f"the next gauntlet starts when the net has trained on {missing_draws:,} more samples"
 

@@ -19,6 +19,7 @@ from itertools import chain, islice, takewhile
 from math import ceil
 
 from managers.deciders.decision import backoff_condition, wait_condition
+from managers.deciders.learning.final_tests import find_cutoff
 from managers.deciders.learning.measured_gains import elo_gain_per_hour
 from managers.deciders.learning.recipe import current_plan
 from managers.deciders.learning.starting_net import bundled_net_wait
@@ -136,7 +137,8 @@ class SelfplayScheduler:
         resting_games = {wait.game for wait in self.pause_conditions(state, now)}
         resting_games.update(state.rental_paused_games)
         shares = {game: share for game, share in self.target_shares(state, now).items() if game not in resting_games}
-        return assign_games_to_nodes(state, nodes, shares)
+        testable_shares = {game: share for game, share in shares.items() if now < find_cutoff(state, game)}
+        return assign_games_to_nodes(state, nodes, testable_shares or shares)
 
     def pause_conditions(self, state: ClusterState, now: float) -> Iterator[Condition]:
         """Configurations that get no job now, and why."""
@@ -299,7 +301,7 @@ def assign_games_to_nodes(state: ClusterState, nodes: Sequence[str], shares: Map
     if len(games) <= 1:
         return dict.fromkeys(nodes, games) if games else {}
     if len(nodes) < len(games):
-        return {node: games[index :: len(nodes)] for index, node in enumerate(nodes)}
+        return _divide_games(state, nodes, games)
 
     # Machines keep the game that they played last. The others join the game that is furthest behind.
     last_games = _last_played_game_by_node(state, set(nodes))
@@ -324,6 +326,24 @@ def assign_games_to_nodes(state: ClusterState, nodes: Sequence[str], shares: Map
     return {node: (game,) for game in games for node in nodes_by_game[game]}
 
 
+def _divide_games(state: ClusterState, nodes: Sequence[str], games: Sequence[str]) -> GameAssignment:
+    """Divide games evenly among fewer machines. A game stays where it played last, so that a new machine stops none."""
+    hosts: dict[str, str] = {}  # by game, the most recently played first
+    for job in _recent_selfplay_jobs(state):
+        if job.node is not None and job.node in nodes and job.game in games:
+            hosts.setdefault(job.game, job.node)
+            if len(hosts) == len(games):
+                break
+
+    hosted = [[game for game, host in hosts.items() if host == node] for node in nodes]
+    for game in games:
+        if game not in hosts:
+            min(hosted, key=len).append(game)
+    while len(most := max(hosted, key=len)) > len(fewest := min(hosted, key=len)) + 1:
+        fewest.append(most.pop())
+    return dict(zip(nodes, map(tuple, hosted), strict=True))
+
+
 def _divide_machines(machines: int, shares: Mapping[str, float]) -> dict[str, float]:
     """Divide machines by shares, but give no game more than one trainer can use while another game has fewer."""
     machines_max = max(GPUS_PER_TRAINER, machines / len(shares))
@@ -337,13 +357,18 @@ def _divide_machines(machines: int, shares: Mapping[str, float]) -> dict[str, fl
 
 def _last_played_game_by_node(state: ClusterState, nodes: Collection[str]) -> dict[str, str]:
     played: dict[str, str] = {}
-    ended = islice(reversed(state.jobs.finished.values()), ENDED_JOBS_MAX)
-    for job in chain(reversed(state.jobs.active.values()), ended):
-        if job.node is not None and job.node in nodes and job.kind == "selfplay":
+    for job in _recent_selfplay_jobs(state):
+        if job.node is not None and job.node in nodes:
             played.setdefault(job.node, job.game)
             if len(played) == len(nodes):
                 break
     return played
+
+
+def _recent_selfplay_jobs(state: ClusterState) -> Iterator[Job]:
+    """The active selfplay jobs and then the ended ones, each the latest first."""
+    ended = islice(reversed(state.jobs.finished.values()), ENDED_JOBS_MAX)
+    return (job for job in chain(reversed(state.jobs.active.values()), ended) if job.kind == "selfplay")
 
 
 def _canary_success_rate(learner: Learner) -> float:

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from itertools import chain, islice, takewhile
 
+from managers.deciders.learning.final_tests import find_cutoff
 from managers.deciders.scheduling.gpu_turns import TURN_SHARE
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler, SelfplayShareBalance
 from managers.state.cluster_state import ClusterState
@@ -63,6 +64,8 @@ class SelfplayTurns:
     def time_to_receive_s(self, game: str, core_s: float, now: float) -> float | None:
         """Return how long it takes until a game has had this many core-seconds more, or None if it gets no cores."""
         if not self._cores or game not in self.settings.active_games or game in self.state.rental_paused_games:
+            return None
+        if now >= find_cutoff(self.state, game):
             return None
         share = 1 / len(self.settings.active_games)
         if not core_s or not self.do_games_take_turns:

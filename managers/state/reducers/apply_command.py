@@ -558,6 +558,7 @@ REDUCERS: Mapping[type, Reducer] = {
     commands.Invite: _wrap_plain_reducer(membership.add_invitation),
     commands.SetWithdrawal: _wrap_plain_reducer(membership.set_withdrawal),
     commands.SetRentalPauses: _wrap_plain_reducer(membership.set_rental_pauses),
+    commands.SetRentalEnd: _wrap_plain_reducer(membership.set_rental_end),
     commands.RequestFinalTests: _wrap_plain_reducer(membership.request_final_tests),
     commands.AddViewToken: _wrap_plain_reducer(membership.add_view_token),
     commands.SetAdminToken: _wrap_plain_reducer(membership.set_admin_token),

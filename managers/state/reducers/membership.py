@@ -7,6 +7,7 @@ from managers.state.commands import (
     RequestFinalTests,
     RevokeAdminToken,
     SetAdminToken,
+    SetRentalEnd,
     SetRentalPauses,
     SetWithdrawal,
 )
@@ -82,6 +83,11 @@ def set_withdrawal(state: ClusterState, payload: SetWithdrawal, _now: float) -> 
 def set_rental_pauses(state: ClusterState, payload: SetRentalPauses, _now: float) -> ClusterState:
     """Replace the games that rented machines do not play."""
     return state.model_copy(update={"rental_paused_games": payload.games})
+
+
+def set_rental_end(state: ClusterState, payload: SetRentalEnd, _now: float) -> ClusterState:
+    """Replace the expected end of the rental."""
+    return state.model_copy(update={"rental_ends_at": payload.at})
 
 
 def request_final_tests(state: ClusterState, _payload: RequestFinalTests, now: float) -> ClusterState:

@@ -17,7 +17,7 @@ from managers.rental.cluster_view import ClusterView
 from managers.rental.cost_report import JoinRoute
 from managers.rental.view_builder import RenterObservations, build_cluster_view
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import CommandPayload, Drain, RequestFinalTests, SetRentalPauses
+from managers.state.commands import CommandPayload, Drain, RequestFinalTests, SetRentalEnd, SetRentalPauses
 from managers.state.records.members import RENTER
 from p2p.auth.token_credentials import CLUSTER_VARIABLE
 from p2p.membership.addresses.advertised import configured_address
@@ -92,6 +92,10 @@ class LiveClusterAdapter:
     async def pause_games(self, games: tuple[str, ...]) -> None:
         """Keep rented machines from playing these games, and let them play all others."""
         await self._write_command(SetRentalPauses(games=games))
+
+    async def announce_end(self, at: float) -> None:
+        """Tell the cluster when the budget will be spent."""
+        await self._write_command(SetRentalEnd(at=at))
 
     async def request_final_tests(self) -> None:
         """Have the newest nets tested now."""

@@ -21,7 +21,15 @@ from managers.rental.proof.records import ProofStep, StepResult, passed
 from managers.rental.provider import MachineLaunchSpec
 from managers.rental.traffic_costs import INSTALL_GB, READING_S, TrafficReading
 from managers.rental.view_builder import RenterObservations, build_cluster_view
-from managers.state.commands import CommandPayload, Drain, Invite, RemoveMember, RequestFinalTests, SetRentalPauses
+from managers.state.commands import (
+    CommandPayload,
+    Drain,
+    Invite,
+    RemoveMember,
+    RequestFinalTests,
+    SetRentalEnd,
+    SetRentalPauses,
+)
 from managers.state.records.members import NodeTrustOrigin
 from p2p.exchange.retention.net_retention import ENDED_RUNS_BYTES
 from p2p.rental import orphan_shutdown
@@ -129,6 +137,9 @@ class SimulatedFleet:
 
     async def pause_games(self, games: tuple[str, ...]) -> None:
         await self._write(SetRentalPauses(games=games))
+
+    async def announce_end(self, at: float) -> None:
+        await self._write(SetRentalEnd(at=at))
 
     async def request_final_tests(self) -> None:
         await self._write(RequestFinalTests())

@@ -76,6 +76,7 @@ class ScriptedCluster:
         self.is_handover_done = True
         self.paused_games = ()
         self.final_tests_at = 0.0
+        self.rental_ends_at = 0.0
         self.nodes = {
             rental.node_name: RentedNodeActivity(is_heard=True, is_busy=True) for rental in ledger.rentals.values()
         }
@@ -105,7 +106,13 @@ class ScriptedCluster:
         return self.has_role
 
     def view(self):
-        return ClusterView(self.nodes, "selfplay", paused_games=self.paused_games, final_tests_at=self.final_tests_at)
+        return ClusterView(
+            self.nodes,
+            "selfplay",
+            paused_games=self.paused_games,
+            rental_ends_at=self.rental_ends_at,
+            final_tests_at=self.final_tests_at,
+        )
 
     async def create_join_token(self, for_s, *, begins_rental):
         self.rental_beginnings += begins_rental
@@ -120,6 +127,9 @@ class ScriptedCluster:
 
     async def pause_games(self, games):
         self.paused_games = games
+
+    async def announce_end(self, at):
+        self.rental_ends_at = at
 
     async def request_final_tests(self):
         self.final_tests_at = self.now

@@ -20,6 +20,7 @@ from managers.rental.ledger import (
     RentalPhase,
     machine_node_name,
 )
+from managers.rental.limits import expected_runway_s
 from managers.rental.plan_edits import grant_allowance
 from managers.rental.provider import (
     AccountBlockedError,
@@ -478,6 +479,23 @@ async def test_the_final_tests_are_requested_when_little_money_is_left(spent_dol
     cluster.final_tests_at = 0
     await cluster.renter.manage_machines()
     assert cluster.final_tests_at == requested_at
+
+
+@threadless
+async def test_the_end_of_the_budget_is_announced_when_it_is_near_and_again_when_it_moves():
+    cluster = ScriptedCluster(build_ledger(build_rental(), plan=plan_with(budget_dollars=50), past_dollars=48))
+    await cluster.renter.manage_machines()
+    ends_at = cluster.rental_ends_at
+    assert ends_at == pytest.approx(NOW + expected_runway_s(cluster.renter.ledger), abs=60)
+
+    for error_s, kept_error_s in ((60, 60), (3600, 0)):
+        cluster.rental_ends_at = ends_at + error_s
+        await cluster.renter.manage_machines()
+        assert cluster.rental_ends_at == ends_at + kept_error_s
+
+    cluster.renter.ledger = build_ledger(build_rental(), plan=plan_with(budget_dollars=5000))
+    await cluster.renter.manage_machines()
+    assert cluster.rental_ends_at == 0
 
 
 @pytest.mark.parametrize(

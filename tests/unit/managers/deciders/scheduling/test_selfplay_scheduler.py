@@ -390,6 +390,19 @@ def test_only_its_own_selfplay_ties_a_machine_to_a_game():
     assert assign_games_to_nodes(state, ["a", "b"], {GAME: 0.5, OTHER_GAME: 0.5}) == {"a": (OTHER_GAME,), "b": (GAME,)}
 
 
+def test_a_machine_that_joins_a_few_takes_games_that_are_not_being_played():
+    games = ["hex8_2p", "hex8_3p", "hex8_4p", "square8_2p"]
+    ended = (make_ended_job(selfplay(game), node) for game, node in zip(games, "ab", strict=False))
+    state = make_state(*ended, make_job(selfplay("hex8_4p"), "a"), make_job(selfplay("square8_2p"), "b"))
+    shares = dict.fromkeys(games, 0.25)
+    assert assign_games_to_nodes(state, "ab", shares) == {"a": ("hex8_4p", "hex8_2p"), "b": ("square8_2p", "hex8_3p")}
+    assert assign_games_to_nodes(state, "abc", shares) == {
+        "a": ("hex8_4p",),
+        "b": ("square8_2p", "hex8_3p"),
+        "c": ("hex8_2p",),
+    }
+
+
 def test_the_heuristic_plays_all_its_games_with_the_first_search():
     chooser = SelfplayScheduler(build_settings(selfplay={"bootstrap_games": 5000, "search_version": 2}))
     state = make_state(make_learner(rows=50 * 4999))

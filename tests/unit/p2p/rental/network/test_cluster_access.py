@@ -61,8 +61,10 @@ async def test_pauses_and_resumptions_reach_the_state_or_raise():
     cluster.do(Drain(node=GUEST, draining=True))
     await adapter.resume(GUEST)
     await adapter.pause_games((GAME,))
+    await adapter.announce_end(1e9)
     assert not cluster.state.members[GUEST].draining
     assert adapter.view().paused_games == (GAME,)
+    assert adapter.view().rental_ends_at == 1e9
     with pytest.raises(RingriftError, match="was refused"):
         await adapter.resume("unknown")
 
