@@ -1,19 +1,22 @@
 """Measures the player that visitors meet: what its variety costs, and whether a won game can be repeated.
 
-    python -m benchmarks.served_player strength [--games 1008] [--opponent tested] [--results FILE] [GAME ...]
+    python -m benchmarks.served_player strength [--games 1008] [--baseline tested] [--results FILE] [GAME ...]
     python -m benchmarks.served_player replays [--games 50] [--difficulty 10] [--results FILE] [GAME ...]
 
 Games start on the empty board. Each move is a request body of `/ai/move`, which goes to the handler that a worker of
 `ringrift serve` runs, without HTTP and without a deadline.
 
-`strength` plays a difficulty against copies of an opponent with the same net and simulations. `unvaried` is that
-difficulty without variety. `tested` is the player of gauntlets and ratings, which is also free of the restrictions of
-online games. It exits with 1 if the served player loses over 15 Elo on average, or over 35 in one game.
+`strength` seats one baseline player, in each seat in turn, among copies of a difficulty with the same net and
+simulations. One more copy in its place would win exactly 1/N of the games, so any further wins are the cost of variety.
+The many vary and the one does not, because opponents without variety would lead all games through a few positions.
+`unvaried` is the difficulty without variety. `tested` is the player of gauntlets and ratings, which is also free of the
+restrictions of online games. It exits with 1 if the served player loses over 15 Elo on average, or over 35 in one game.
+With `--control`, the copies play any decision that their search has visited.
 
 `replays` lets `tested` play one seat against the difficulty until it has won `--games` games, and plays its moves of
-each win again. It exits with 1 if more than 2 % of those games repeat. `--unvaried` is the control, and must fail.
+each win again. It exits with 1 if more than 2 % of those games repeat. With `--control`, nothing varies.
 
-Prints JSON, with 95 % intervals. Uses all cores.
+Both controls must fail. Prints JSON, with 95 % intervals. Uses all cores.
 """
 
 import argparse
@@ -23,7 +26,7 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor, as_completed
 from dataclasses import dataclass, replace
 from functools import cache
-from math import hypot
+from math import hypot, sqrt
 from multiprocessing import get_context
 from pathlib import Path
 from statistics import fmean
@@ -36,7 +39,7 @@ import msgspec
 from benchmarks.web_game_matches import Contestant, Outcome, Pairing, RunningGame, Steps, play_game, run_concurrently
 from benchmarks.web_game_requests import build_move_request
 from benchmarks.web_game_tricks import LinePlayer, transform_moves
-from ringrift_core.evaluation.confidence_intervals import clopper_pearson
+from ringrift_core.evaluation.confidence_intervals import Z
 from ringrift_core.evaluation.elo_conversion import win_rate_to_elo
 from ringrift_core.game import Board, Game
 from ringrift_core.game.config_key import ConfigKey
@@ -44,7 +47,7 @@ from ringrift_core.game.rules import array_layout as at
 from ringrift_core.players.names import EXPERT
 from ringrift_core.search.settings import NEWEST_SEARCH, default_settings
 from ringrift_core.serving.evaluator_cache import EvaluatorCache
-from ringrift_core.serving.search_scheduler import SearchQuery
+from ringrift_core.serving.search_scheduler import SearchQuery, SearchResult
 from ringrift_core.serving.web_game.difficulty_ladder import LADDER
 from ringrift_core.serving.web_game.move_encoding import encode_move
 from ringrift_core.serving.web_game.position_decoding import build_game, build_position
@@ -64,7 +67,7 @@ REPLAY_SEED = 1 << 30  # added to the seed of a game for its replay
 NO_DEADLINE = 1e18  # JSON has no infinity
 SHARE_MIN = 0.001  # keeps the Elo of a one-sided match finite
 
-type PlayerKind = Literal["served", "unvaried", "tested"]
+type PlayerKind = Literal["served", "unvaried", "erratic", "tested"]
 
 
 @cache
@@ -78,7 +81,7 @@ class RequestedPlayer:
     """A difficulty as an online game meets it. That game takes the first line, region and payment for it."""
 
     difficulty: int
-    varies: bool
+    kind: PlayerKind
     identity: str = "/ai/move"
 
     def choose(self, game: RunningGame) -> Steps[int | None]:
@@ -92,10 +95,7 @@ class RequestedPlayer:
 
         request = _build_request(build_game(position), game.history, self.difficulty, int(game.rng.integers(1 << 31)))
         task = ChooseMove(LADDER[self.difficulty].choose_net(champion=None), NO_DEADLINE, request)
-        steps = run_web_task(msgspec.json.encode(task), get_evaluators())
-        if not self.varies:
-            steps = _remove_variety(steps)
-        response = yield from steps
+        response = yield from _adapt_searches(run_web_task(msgspec.json.encode(task), get_evaluators()), self.kind)
         move = msgspec.json.decode(response, type=WebTaskResult).move
         return next(decision for decision in legal if encode_move(position, (decision,)) == move)
 
@@ -173,36 +173,39 @@ class ChunkRunner:
                     file.write(msgspec.json.encode((chunk, *self._finished[chunk])) + b"\n")
 
     def collect(self, chunks: Sequence[Chunk], game: str) -> tuple[list[GameResult], float]:
-        """Return the results and the CPU seconds of one game's chunks."""
-        finished = [self._finished[chunk] for chunk in chunks if chunk.game == game]
+        """Return the results and the CPU seconds of one game's finished chunks."""
+        finished = [self._finished[chunk] for chunk in chunks if chunk.game == game and chunk in self._finished]
         return [result for results, _ in finished for result in results], sum(cpu_s for _, cpu_s in finished)
 
 
 def measure_strength(runner: ChunkRunner, options: argparse.Namespace) -> Iterator[dict[str, Any]]:
-    """Yield the score of the served player in each game, and then its mean."""
+    """Yield the served player's Elo against the baseline in each game, and then its mean."""
     games = options.games or 21 * CHUNK_GAMES
     size = options.chunk_games
+    computer: PlayerKind = "erratic" if options.control else "served"
     chunks = [
-        Chunk(str(key), options.difficulty, "served", options.opponent, replays_wins=False, first_seed=seed, games=size)
+        Chunk(str(key), options.difficulty, options.baseline, computer, replays_wins=False, first_seed=seed, games=size)
         for seed in range(0, games, size)
         for key in options.keys
     ]
-    runner.play(chunks)
+    if not options.report:
+        runner.play(chunks)
 
     elos = []
     margins = []
     for key in options.keys:
         results, cpu_s = runner.collect(chunks, str(key))
-        winning_seats = [result.seat for result in results if result.has_won]
-        shares = (len(winning_seats) / len(results), *clopper_pearson(len(winning_seats), len(results)))
-        elo, low, high = (win_rate_to_elo(min(max(share, SHARE_MIN), 1 - SHARE_MIN), key.players) for share in shares)
+        if not results:
+            sys.exit(f"the results file has no finished chunk of {key} with these options")
+        wins = [sum(result.has_won for result in results if result.seat == seat) for seat in range(1, key.players + 1)]
+        elo, low, high = estimate_opponent_elo(wins, len(results) // key.players)
         elos.append(elo)
         margins.append((high - low) / 2)
         yield {
             "game": str(key),
             "games": len(results),
             "distinct_games": len({result.checksum for result in results}),
-            "wins_by_seat": [winning_seats.count(seat) for seat in range(1, key.players + 1)],
+            "baseline_wins_by_seat": wins,
             "elo": round(elo),
             "interval": [round(low), round(high)],
             "cpu_s": round(cpu_s),
@@ -214,11 +217,26 @@ def measure_strength(runner: ChunkRunner, options: argparse.Namespace) -> Iterat
     yield {"game": "mean", "elo": round(mean), "interval": interval, "passed": mean >= -MEAN_LOSS_MAX_ELO}
 
 
+def estimate_opponent_elo(wins_by_seat: Sequence[int], games_per_seat: int) -> tuple[float, float, float]:
+    """Return the Elo of a player's opponents against it, and the two ends of the interval.
+
+    Each seat has the same number of games, so the differences between seats add no variance (stratified sampling).
+    """
+    seats = len(wins_by_seat)
+    share = fmean(wins_by_seat) / games_per_seat
+    # A further win and loss keep a seat that always wins or loses from counting as certain (Agresti and Caffo).
+    rates = [(wins + 1) / (games_per_seat + 2) for wins in wins_by_seat]
+    margin = Z * sqrt(sum(rate * (1 - rate) for rate in rates) / games_per_seat) / seats
+    shares = (share, share + margin, share - margin)
+    elo, low, high = (-win_rate_to_elo(min(max(share, SHARE_MIN), 1 - SHARE_MIN), seats) for share in shares)
+    return elo, low, high
+
+
 def measure_replays(runner: ChunkRunner, options: argparse.Namespace) -> Iterator[dict[str, Any]]:
     """Yield for each game how many of the person's first wins could be repeated."""
     wanted = options.games or 50
     size = options.chunk_games
-    computer: PlayerKind = "unvaried" if options.unvaried else "served"
+    computer: PlayerKind = "unvaried" if options.control else "served"
     chunks: list[Chunk] = []
     unfinished = [str(key) for key in options.keys]
     for seed in range(0, GAMES_PER_WIN_MAX * wanted, size):
@@ -248,7 +266,7 @@ def measure_replays(runner: ChunkRunner, options: argparse.Namespace) -> Iterato
 def _build_player(kind: PlayerKind, difficulty: int) -> Contestant:
     if kind == "tested":
         return BestMovePlayer(LADDER[difficulty].sims)
-    return RequestedPlayer(difficulty, varies=kind == "served")
+    return RequestedPlayer(difficulty, kind)
 
 
 def _build_request(game: Game, history: Sequence[object], difficulty: int, seed: int) -> WebMoveRequest:
@@ -256,16 +274,18 @@ def _build_request(game: Game, history: Sequence[object], difficulty: int, seed:
     return msgspec.json.decode(msgspec.json.encode(body), type=WebMoveRequest)
 
 
-def _remove_variety[Result](steps: Steps[Result]) -> Steps[Result]:
-    """Pass on the searches of a request, so that each returns its best decision."""
-    result = None
+def _adapt_searches[Result](steps: Steps[Result], kind: PlayerKind) -> Steps[Result]:
+    """Pass on the searches of a request, with the variety of a kind of player."""
+    result: SearchResult | None = None
     while True:
         try:
             query = steps.send(result)
         except StopIteration as stop:
             response: Result = stop.value
             return response
-        result = yield replace(query, variety_rng=None)
+        result = yield query if kind == "served" else replace(query, variety_rng=None)
+        if kind == "erratic" and query.variety_rng is not None and result is not None and result.branches:
+            result = replace(result, best=int(query.variety_rng.choice(list(result.branches))))
 
 
 def _play_and_replay(pairing: Pairing, *, replays_win: bool) -> Steps[GameResult]:
@@ -297,8 +317,9 @@ def main() -> int:
     parser.add_argument("keys", nargs="*", metavar="GAME", type=ConfigKey.parse, default=SMALL_GAMES)
     parser.add_argument("--games", type=int, help="for each game: games to play, or wins to replay")
     parser.add_argument("--difficulty", type=int, choices=(9, 10), default=9)
-    parser.add_argument("--opponent", choices=("unvaried", "tested"), default="unvaried", help="for strength")
-    parser.add_argument("--unvaried", action="store_true", help="for replays: play against a server without variety")
+    parser.add_argument("--baseline", choices=("unvaried", "tested"), default="unvaried", help="for strength")
+    parser.add_argument("--control", action="store_true", help="measure a player that must fail")
+    parser.add_argument("--report", action="store_true", help="for strength: play nothing, and print what is finished")
     parser.add_argument("--chunk-games", type=int, default=CHUNK_GAMES, help="games that a process plays at once")
     parser.add_argument("--processes", type=int, default=usable_cores())
     parser.add_argument("--results", type=Path, help="file from which a run resumes; delete it when the code changes")
