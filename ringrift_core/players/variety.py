@@ -33,8 +33,9 @@ class Allowance(NamedTuple):
 
 
 USUAL_ALLOWANCE = Allowance(first_round=0.007, rounds=4)
-# With two players, seat 2 often has one clearly best decision for several turns, so it spends some of its lead.
-SECOND_SEAT_ALLOWANCE = Allowance(first_round=0.02, rounds=10)
+# By seat. A lone opponent must supply all the variety, and often has one clearly best decision for several turns.
+# Seat 1 has a random first placement, and seat 2 a lead to spend.
+TWO_PLAYER_ALLOWANCES = {1: Allowance(first_round=0.01, rounds=12), 2: Allowance(first_round=0.02, rounds=10)}
 
 
 class DecisionEstimate(NamedTuple):
@@ -57,9 +58,8 @@ def choose_varied_decision(
     If the search's root is restricted, `allowed` must hold its decisions.
     """
     roots = search.roots(np.array([slot]))
-    # First placements differ little in value, but a policy offers only a few, and a game can be forced from there on.
     if state[at.TURN] == 1 and is_board_empty(search.board, state):
-        return int(rng.choice(sorted(allowed or roots.legal.ids.tolist())))
+        return int(rng.choice(list_first_placements(search.board, allowed or roots.legal.ids.tolist())))
 
     best_decision = int(roots.best[0])
     loss_max = compute_allowed_loss(state)
@@ -83,10 +83,21 @@ def choose_varied_decision(
     return drawn_decision
 
 
+def list_first_placements(board: Board, placements: Collection[int]) -> list[int]:
+    """List the placements with the fewest rings, on any cell.
+
+    A policy offers only a few cells, and a game can be forced from there on. The cell matters little, whereas further
+    rings cost several points of win probability with two players.
+    """
+    rings = {placement: board.decode(placement).number for placement in placements}
+    fewest = min(rings.values())
+    return sorted(placement for placement, count in rings.items() if count == fewest)
+
+
 def compute_allowed_loss(state: StateVector) -> float:
     """Return the mover's allowance for one decision. It follows from the turn alone, because servers keep no games."""
     seats = int(state[at.SEATS])
-    allowance = SECOND_SEAT_ALLOWANCE if seats == state[at.PLAYER] == 2 else USUAL_ALLOWANCE
+    allowance = TWO_PLAYER_ALLOWANCES[int(state[at.PLAYER])] if seats == 2 else USUAL_ALLOWANCE
     finished_rounds = (int(state[at.TURN]) - 1) // seats
     return allowance.first_round * max(0.0, 1 - finished_rounds / allowance.rounds)
 

@@ -64,15 +64,15 @@ def test_after_the_opening_a_player_with_variety_takes_the_best_decision(key, tu
     assert (varied.choose(batch, rows) != plain.choose(batch, rows)).any() == varies
 
 
-def test_the_first_placement_differs_by_more_than_a_symmetry():
+def test_the_first_placement_is_one_ring_and_differs_by_more_than_a_symmetry():
     game = Game.start("hex8_2p")
     computer, _ = make_agents(["expert:8", "human"], game.config_key, 1, Console(), input)
     placements = [game.board.decode(*game.ids_of(computer.choose(game))) for _ in range(20)]
-    openings = {(game.board.symmetries[:, placement.cell].min(), placement.number) for placement in placements}
-    assert len(openings) >= 10
+    assert {placement.number for placement in placements} == {1}
+    assert len({game.board.symmetries[:, placement.cell].min() for placement in placements}) >= 6  # of 9
 
 
-def test_only_the_second_of_two_seats_has_a_larger_allowance():
+def test_only_two_players_have_larger_allowances():
     def list_allowances(key: str) -> list[float]:
         game = Game.start(key, swap=False)
         allowances = []
@@ -82,7 +82,7 @@ def test_only_the_second_of_two_seats_has_a_larger_allowance():
         game.advance()
         return [*allowances, compute_allowed_loss(game.row)]
 
-    assert list_allowances("square8_2p") == [0.007, 0.007, 0.02]
+    assert list_allowances("square8_2p") == [0.01, 0.01, 0.02]
     assert list_allowances("square8_3p") == [0.007] * 3
 
 

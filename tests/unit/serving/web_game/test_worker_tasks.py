@@ -165,7 +165,7 @@ def test_a_fixed_tier_opens_square8_in_the_centre(judges: EvaluatorCache, caller
 def test_a_varied_first_placement_is_one_that_the_caller_offers(judges: EvaluatorCache):
     game = Game.start("square8_2p")
     position = Position(game.board, game.row)
-    offered = position.legal_decisions()[81:84]  # one, two or three rings on a central cell
+    offered = position.legal_decisions()[82:91:3]  # two rings on one of three central cells
     player = TierPlayer(LADDER[9], judges.get(game.config_key, "random"), 1e18)
     rng = np.random.default_rng(1)
     choices = run_concurrently([player.choose(position, offered, WebCallerKind.SERVER, rng) for _ in range(3)])
