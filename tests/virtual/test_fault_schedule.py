@@ -1,5 +1,8 @@
 """A few random fault schedules, and a planted bug for each of their invariants."""
 
+import socket
+from contextlib import suppress
+
 import pytest
 
 from managers.state import state_machine
@@ -96,6 +99,20 @@ def test_each_invariant_finds_its_bug(cluster, bug, violation):
     bug(cluster, schedule)
     with pytest.raises(AssertionError, match=violation):
         schedule.heal_and_check(limit_s=20 if bug is never_clear_conditions else 5)
+
+
+def test_a_killed_node_does_not_respond_to_a_call_that_was_waiting(cluster):
+    """What it wrote would be discarded, so it would seem to have lost an acknowledged write."""
+    cluster.start("a")
+    cluster.wait(lambda: cluster.is_serving("a"))
+    cluster.freeze("a")
+    with socket.create_connection(("127.0.0.1", cluster.ports["a"])) as caller:
+        caller.sendall(b"GET /health HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        cluster.kill("a")
+        response = b""
+        with suppress(ConnectionResetError):
+            response = caller.recv(100)
+    assert response == b""
 
 
 def test_an_unexpected_exception_in_a_service_fails_the_test(tmp_path):

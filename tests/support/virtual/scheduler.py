@@ -154,6 +154,8 @@ class VirtualProcess(asyncio.SelectorEventLoop):
 
     def adopt_socket(self, connection):
         self.sockets = [*(other for other in self.sockets if other.fileno() >= 0), connection]
+        if self.is_killed and connection.family == socket.AF_INET:  # it was waiting at a listener
+            _disconnect(connection)
 
     def find_cut_sockets(self, descriptors):
         ready = (connection for connection in self.sockets if connection.fileno() in descriptors)
@@ -165,9 +167,7 @@ class VirtualProcess(asyncio.SelectorEventLoop):
         self.is_frozen = False
         self.is_killed = True
         for connection in self.sockets:
-            with suppress(OSError):
-                connection.getpeername()  # fails for a listener, which would stay readable
-                connection.shutdown(socket.SHUT_RDWR)
+            _disconnect(connection)
 
     def release_resources(self):
         """Close what the kernel closes when a process exits."""
@@ -268,6 +268,12 @@ class Scheduler:
                 process.release_resources()
         finally:
             self.current = None
+
+
+def _disconnect(connection):
+    with suppress(OSError):
+        connection.getpeername()  # fails for a listener, which would stay readable
+        connection.shutdown(socket.SHUT_RDWR)
 
 
 def _is_running(child):
