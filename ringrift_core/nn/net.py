@@ -7,6 +7,7 @@ computes logits of legal ids only. docs/design/net.md describes the architecture
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import reduce
 from typing import Any, Self
 
 import numpy as np
@@ -23,7 +24,7 @@ from ringrift_core.game.rules import array_layout as at
 from ringrift_core.nn import input_features
 from ringrift_core.nn.architecture_presets import DISTANCES, FINISH_ROUNDS, LEAKY_SLOPE, POOL_EVERY, RAY_WIDTH, NetArch
 
-TrunkFn = Callable[[Tensor], tuple[Tensor, Tensor]]  # the signature of `Net.trunk`
+TrunkFn = Callable[[Tensor, Tensor], tuple[Tensor, Tensor]]  # the signature of `Net.trunk`
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,6 +184,9 @@ class Stem(nn.Module):
         if torch.is_grad_enabled() and self.cells.weight.requires_grad:
             # The gradient of a table would have to sort all lookups; that of a product is another product.
             summed = self.cells(F.embedding_bag(bags, self.planes, mode="sum"))
+        elif torch.compiler.is_compiling():  # it fuses these lookups with what follows, but not a bag
+            table = self.planes @ self.cells.weight.t()
+            summed = reduce(torch.add, (table[field] for field in bags.unbind(1)))
         else:
             summed = F.embedding_bag(bags, self.planes @ self.cells.weight.t(), mode="sum")
         features: Tensor = summed.view(rows.shape[0], rows.shape[1], -1) + self.globals(vector)[:, None]
@@ -362,12 +366,12 @@ class Net(nn.Module):
         The heads for training are computed only with `auxiliary`. If `trunk` is given, it replaces `Net.trunk`.
         """
         global_features = self.stem.encode_globals(inputs.globals)
-        run_trunk = trunk or self.trunk
-        cells, pooled = run_trunk(self.grid.to_grid(self.stem(inputs.cells, global_features)))
+        cells, pooled = (trunk or self.trunk)(inputs.cells, global_features)
         return self.heads(cells, pooled, global_features, inputs, auxiliary=auxiliary)
 
-    def trunk(self, x: Tensor) -> tuple[Tensor, Tensor]:
-        """Run the blocks on a grid. Return the cells [k, cells, channels] and pooled features [k, 2 * channels]."""
+    def trunk(self, fields: Tensor, vector: Tensor) -> tuple[Tensor, Tensor]:
+        """Run the stem and the blocks. Return the cells [k, cells, channels] and pooled features [k, 2 * channels]."""
+        x = self.grid.to_grid(self.stem(fields, vector))
         for block in self.blocks:
             x = block(x, self.grid)
         x = torch.relu(x)

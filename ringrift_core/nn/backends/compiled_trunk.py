@@ -1,7 +1,7 @@
 """CompiledTrunk: the trunk of a net with its operations fused by torch.compile.
 
-The first layer and the heads stay as they are. They read lists of decisions, and the compiler would recompile for empty
-or single-entry lists; in the trunk's input only the number of positions varies.
+The heads stay as they are. They read lists of decisions, and the compiler would recompile for empty or single-entry
+lists; in the trunk's input only the number of positions varies.
 """
 
 import logging
@@ -44,12 +44,12 @@ class CompiledTrunk:
         """Whether compiling has failed."""
         return self._fused is None
 
-    def __call__(self, x: Tensor) -> tuple[Tensor, Tensor]:
+    def __call__(self, fields: Tensor, vector: Tensor) -> tuple[Tensor, Tensor]:
         """Run the trunk. If compiling fails, it runs uncompiled from then on."""
-        if self._fused is None or len(x) < COMPILED_BATCH_MIN:
-            return self._eager(x)
+        if self._fused is None or len(fields) < COMPILED_BATCH_MIN:
+            return self._eager(fields, vector)
         try:
-            return self._fused(x)
+            return self._fused(copy_as_batch(fields), copy_as_batch(vector))
         except torch.OutOfMemoryError:
             raise
         except COMPILE_ERRORS as error:
@@ -60,15 +60,22 @@ class CompiledTrunk:
                 extra=ComputeFallback.COMPILE.log_extra,
             )
             self._fused = None
-        return self._eager(x)
+        return self._eager(fields, vector)
 
-    def _compile(self, x: Tensor) -> tuple[Tensor, Tensor]:
+    def _compile(self, fields: Tensor, vector: Tensor) -> tuple[Tensor, Tensor]:
         """Compile the trunk by computing a first batch."""
-        fused = torch.compile(self._eager, dynamic=True, **BACKEND)
+        fused = torch.compile(self._eager, dynamic=False, **BACKEND)
         with use_compiler_cache():
-            outputs = fused(x)
+            outputs = fused(fields, vector)
         self._fused = fused
         return outputs
+
+
+def copy_as_batch(tensor: Tensor) -> Tensor:
+    """Return a copy whose length may vary between calls. The compiler would start again for each kind of view."""
+    batch = tensor.clone()
+    torch._dynamo.maybe_mark_dynamic(batch, 0)  # noqa: SLF001 - it has no other name
+    return batch
 
 
 def use_compiler_cache() -> AbstractContextManager[None]:

@@ -107,7 +107,7 @@ class NetBatch:
         """Compute the planes as `read_net_outputs` takes them."""
         net = self._net
         vector = net.stem.encode_globals(self._globals[:size])
-        cells, pooled = self._trunk(net.grid.to_grid(net.stem(self._cells[:size], vector)))
+        cells, pooled = self._trunk(self._cells[:size], vector)
         win = torch.softmax(net.win(net.summary(pooled, vector)).float(), 1)
         last_row = torch.cat([net.policy.special(pooled).float(), win], 1)
 

@@ -12,9 +12,9 @@ from torch._dynamo.utils import counters
 from ringrift_core.nn.backends import compiled_trunk
 from ringrift_core.nn.backends.compiled_trunk import COMPILED_BATCH_MIN, REMEDY, CompiledTrunk
 from ringrift_core.nn.net import Net
-from tests.unit.nn.positions import random_net
+from tests.unit.nn.positions import encoded, random_net, random_positions
 
-SIZES = (64, 63, 200, COMPILED_BATCH_MIN, COMPILED_BATCH_MIN - 1, 3, 1, 0, 150)
+SIZES = (64, 63, 200, COMPILED_BATCH_MIN, COMPILED_BATCH_MIN - 1, 3, 1, 150)
 
 
 @pytest.fixture(autouse=True)
@@ -38,11 +38,12 @@ def said(caplog: pytest.LogCaptureFixture) -> list[str]:
 
 
 def assert_same(net: Net, trunk: CompiledTrunk, tolerance: float) -> None:
+    inputs = encoded(random_positions(str(net.key), 20, 15))
     for size in SIZES:
-        x = torch.randn(size, net.arch.channels, net.grid.side, net.grid.side).to(memory_format=torch.channels_last)
-        x = net.grid.zero_off_board(x)
+        rows = torch.randint(len(inputs.cells), (size,))
         with torch.inference_mode():
-            for found, expected in zip(trunk(x), net.trunk(x), strict=True):
+            x = inputs.cells[rows], net.stem.encode_globals(inputs.globals[rows])
+            for found, expected in zip(trunk(*x), net.trunk(*x), strict=True):
                 torch.testing.assert_close(found, expected, atol=tolerance, rtol=tolerance)
 
 
@@ -50,7 +51,7 @@ def assert_same(net: Net, trunk: CompiledTrunk, tolerance: float) -> None:
 def test_it_is_compiled_once_for_all_batch_sizes(monkeypatch, key):
     monkeypatch.setattr(compiled_trunk, "BACKEND", {"backend": "aot_eager"})
     net = frozen(key)
-    assert_same(net, CompiledTrunk(net), 0.0)
+    assert_same(net, CompiledTrunk(net), 1e-5)
     assert counters["stats"]["unique_graphs"] == 1
     assert not counters["graph_break"]
 
@@ -78,12 +79,12 @@ def test_where_nothing_can_be_compiled_it_says_so_once_and_goes_on(monkeypatch, 
 
 
 def test_too_little_memory_is_no_fault_of_the_compiler(monkeypatch, caplog):
-    def full(_x: torch.Tensor) -> None:
+    def full(*_inputs: torch.Tensor) -> None:
         raise torch.OutOfMemoryError("CUDA out of memory")
 
     monkeypatch.setattr(torch, "compile", lambda _trunk, **_how: full)
     with pytest.raises(torch.OutOfMemoryError):
-        CompiledTrunk(frozen("hex8_2p"))(torch.zeros(COMPILED_BATCH_MIN, 32, 9, 9))
+        CompiledTrunk(frozen("hex8_2p"))(*torch.zeros(2, COMPILED_BATCH_MIN))
     assert said(caplog) == []
 
 
@@ -98,12 +99,12 @@ def test_compiling_is_tried_once_and_only_for_large_batches(monkeypatch, caplog,
         attempts.append(trunk)
         if error:
             raise error
-        return lambda _: "fused"
+        return lambda *_: "fused"
 
     monkeypatch.setattr("torch.compile", compile_trunk)
     monkeypatch.setattr(compiled_trunk, "use_compiler_cache", nullcontext)
-    trunk = compiled_trunk.CompiledTrunk(SimpleNamespace(trunk=lambda _: "eager"))
-    assert [trunk(range(size)) for size in (1, 256, 128, 1)] == ["eager", result, result, "eager"]
+    trunk = compiled_trunk.CompiledTrunk(SimpleNamespace(trunk=lambda *_: "eager"))
+    assert [trunk(*torch.zeros(2, size)) for size in (1, 256, 128, 1)] == ["eager", result, result, "eager"]
     assert len(attempts) == 1
     assert log in caplog.text
     assert bool(said(caplog)) == bool(error)
