@@ -51,6 +51,7 @@ from ringrift_core.training.trainer import Trainer
 
 TURN_S = 1.0  # how long one combination of precision and threads is measured at a time
 GAMES = 400  # played if no shards are given
+WARM_UP_STEPS = 2
 PRELOADED_BATCHES = 8  # batches that the bare loop uses in turn
 
 Batches = list[Batch]
@@ -117,7 +118,7 @@ def bench_train(
 
 def bench_precision_and_threads(net: Net, device: torch.device, feed: BatchFeed, runs: int) -> dict[str, object]:
     """Measure all precisions and thread counts on this machine, and find what a job with all cores would choose."""
-    cores = usable_cores()
+    cores = usable_cores() if device.type == "cpu" else 1  # one thread launches all work of a GPU
     batch = feed.stream.batch
     preloaded = list(itertools.islice(feed.batches(), PRELOADED_BATCHES))
     with tempfile.TemporaryDirectory(prefix="ringrift-") as folder:
@@ -153,6 +154,11 @@ def compare_with_bare_loop(net: Net, device: torch.device, feed: BatchFeed, step
     preloaded = list(itertools.islice(batches, PRELOADED_BATCHES))
     trainer = create_trainer(net, device, "fp32")
     bare_loop = BareTrainingLoop(net.to(device))
+
+    # The first steps load kernels, and on a GPU record the graph.
+    for batch_tensors in itertools.islice(batches, WARM_UP_STEPS):
+        trainer.step(*batch_tensors)
+    bare_loop.measure_samples_per_s(preloaded, WARM_UP_STEPS, batch)
 
     trainer_rates = []
     bare_rates = [bare_loop.measure_samples_per_s(preloaded, steps, batch)]

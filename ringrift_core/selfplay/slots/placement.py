@@ -19,7 +19,7 @@ from ringrift_core.nn.autotune.speed_measurement import TunedSettings, describe_
 from ringrift_core.nn.backends import cuda_devices
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.search.evaluator import Evaluator
-from ringrift_core.selfplay.concurrency import GAME_S, positions_per_game, spread_over_stages
+from ringrift_core.selfplay.concurrency import GAME_S, positions_per_game
 from ringrift_core.selfplay.slots.cuda_check import check_cuda_kernels
 from ringrift_core.selfplay.slots.cuda_runner import CudaRunner
 from ringrift_core.selfplay.slots.games import SlotGames
@@ -30,7 +30,7 @@ from ringrift_core.selfplay.slots.timing import SelfplayTimer
 
 CELLS_PER_MULTIPROCESSOR = 1 << 14  # cells of the games that keep one multiprocessor of a GPU busy
 SLOTS_PER_THREAD = 512
-SLOT_MEMORY_SHARE = 0.6  # of a job's GPU memory; the rest is for batches, and for records that grow
+SLOT_MEMORY_SHARE = 0.45  # of a GPU's free memory; the rest is for batches, and for records that grow
 SLOW_SLOT_SHARE = 1 / 8  # with fewer of its slots, a GPU would finish no game sooner
 MEASURE_S = 1.5
 FAILED = TunedSettings("fp32", 1, 0.0)  # stays in the cache if the kernels fail, even if that ends the process
@@ -44,7 +44,6 @@ class SearchResources:
 
     threads: int
     slots_max: int | None = None
-    gpu_memory_bytes_max: int | None = None  # None: half of what is free
     are_slots_fixed: bool = False  # use exactly `slots_max`, if the memory allows it
 
     def limit_slots(self, best: int) -> int:
@@ -114,10 +113,10 @@ def count_cuda_slots(
     key: ConfigKey, settings: SelfplaySettings, device: torch.device, resources: SearchResources
 ) -> int:
     """The number of games that keep a GPU busy and fit its memory. Raises CudaError if not one fits."""
-    memory_bytes = resources.gpu_memory_bytes_max or torch.cuda.mem_get_info(device)[0] // 2
+    memory_bytes = torch.cuda.mem_get_info(device)[0]
     fitting = int(SLOT_MEMORY_SHARE * memory_bytes / count_slot_bytes(key, settings))
     if not fitting:
-        raise CudaError(f"one game needs more than the {memory_bytes >> 20} MiB of GPU memory that the job may use")
+        raise CudaError(f"the {memory_bytes >> 20} MiB of free GPU memory are too little for one game")
     multiprocessors = torch.cuda.get_device_properties(device).multi_processor_count
     busy = multiprocessors * CELLS_PER_MULTIPROCESSOR // Board.of(key.board_type).cell_count
     return min(resources.limit_slots(busy), fitting)
@@ -143,7 +142,7 @@ def _time_both_ways(
 ) -> TunedSettings:
     """Return the evaluations per second of the faster way. `compiled` means the CUDA kernels."""
     check_cuda_kernels(key, learner, settings)
-    settings = spread_over_stages(key, replace(settings, opponent_shares=()))
+    settings = replace(settings, opponent_shares=())
     slots = count_cuda_slots(key, settings, learner.device, resources)
     on_gpu = _time_runner(learner, settings, CudaRunner(key, settings, slots, learner.device))
     on_cores = _time_runner(learner, settings, create_thread_runner(key, learner, settings, resources))

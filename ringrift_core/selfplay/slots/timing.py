@@ -45,14 +45,14 @@ class SelfplayTimer:
     """Plays games without end, and measures their speed."""
 
     def __init__(self, learner: NetEvaluator, settings: SelfplaySettings, runner: SlotRunner, seed: int = 0) -> None:
-        """Fill a new runner with games, and play the first batches. `settings` come from `spread_over_stages`."""
+        """Fill a new runner with games, and play the first batches."""
         self.selfplay = Selfplay(
             learner.net.key, [learner], settings, slots=len(runner.status), seed=seed, runner=runner
         )
         self._runner = runner
         self._ticks = self.selfplay.play_records(count())
         next(self._ticks)
-        runner.wait()  # for the long openings
+        runner.wait()  # `spread_over_stages` makes openings long
         # Later games begin as in a real run, or cheap endgames would be too frequent.
         runner.games.set_setting(ga.OPENING_MAX, SelfplaySettings().opening_max)
         for _ in range(WARM_UP_TICKS):

@@ -22,12 +22,13 @@ from tests.unit.selfplay.slots.test_runners import CPU, KEY, load_expert
 
 SETTINGS = SelfplaySettings(sims=64, search=selfplay_search_settings(2, 64))
 RTX_3060 = SimpleNamespace(multi_processor_count=28)
-RESOURCES = SearchResources(threads=2, slots_max=16, gpu_memory_bytes_max=1 << 30)
+RESOURCES = SearchResources(threads=2, slots_max=16)
 
 
 @pytest.fixture(autouse=True)
 def small_gpu(monkeypatch, tmp_path):
     monkeypatch.setattr(torch.cuda, "get_device_properties", lambda _device: RTX_3060)
+    monkeypatch.setattr(torch.cuda, "mem_get_info", lambda _device: (11 << 30, 12 << 30))
     monkeypatch.setattr(cuda_devices, "gpu_uuid", lambda _device: "GPU-1")
     monkeypatch.setattr(result_cache, "cache_dir", lambda: tmp_path)
     monkeypatch.setattr(cuda_check, "GAMES", 16)
@@ -99,11 +100,12 @@ def test_an_opponent_without_a_net_needs_the_cores():
 
 @pytest.mark.parametrize("key", CONFIG_KEYS, ids=str)
 def test_half_of_a_card_of_12_gb_holds_many_games_of_every_kind(key):
-    slots = count_cuda_slots(key, SETTINGS, CPU, SearchResources(4, gpu_memory_bytes_max=6 << 30))
+    slots = count_cuda_slots(key, SETTINGS, CPU, SearchResources(4))
     assert slots >= 24 * RTX_3060.multi_processor_count
-    assert slots * placement.count_slot_bytes(key, SETTINGS) < 4 << 30
+    assert slots * placement.count_slot_bytes(key, SETTINGS) < 6 << 30
 
 
-def test_a_search_that_fits_no_memory_is_refused():
-    with pytest.raises(CudaError, match="more than the 1 MiB"):
-        count_cuda_slots(ConfigKey.parse("hexagonal_4p"), SETTINGS, CPU, SearchResources(4, None, 1 << 20))
+def test_a_search_that_fits_no_memory_is_refused(monkeypatch):
+    monkeypatch.setattr(torch.cuda, "mem_get_info", lambda _device: (1 << 20, 12 << 30))
+    with pytest.raises(CudaError, match="the 1 MiB of free"):
+        count_cuda_slots(ConfigKey.parse("hexagonal_4p"), SETTINGS, CPU, SearchResources(4))
