@@ -189,7 +189,7 @@ class NetEvaluator:
 
     def _evaluate_batch(self, positions: Positions) -> Evaluation:
         arrays = self.encode(positions)
-        logits, win = self._run_backend(arrays)
+        logits, win = self.run_net(arrays)
 
         self.traffic.to_device_bytes += sum(array.nbytes for array in arrays.values())
         self.traffic.batches += 1
@@ -202,8 +202,8 @@ class NetEvaluator:
         relative_seats = (np.arange(positions.players) - mover[:, None]) % positions.players
         return Evaluation(logits, np.take_along_axis(win, relative_seats, 1))
 
-    def _run_backend(self, arrays: dict[str, npt.NDArray[Any]]) -> gpu_net.NetResult:
-        """Run the net: logits [legal] and win probabilities [k, players], with seats relative to the mover."""
+    def run_net(self, arrays: dict[str, npt.NDArray[Any]]) -> gpu_net.NetResult:
+        """Return logits [legal] and win probabilities [k, players], with seats relative to the mover."""
         if self.device.type != CPU:
             return self._compute_on_gpu(arrays)
         inputs = NetInputs.of(arrays)

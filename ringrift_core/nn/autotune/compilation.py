@@ -10,7 +10,7 @@ from dataclasses import replace
 from functools import partial
 from threading import Event, Thread
 
-from ringrift_core.nn.autotune.inference_settings import random_positions
+from ringrift_core.nn.autotune.inference_settings import CUDA_BATCHES, random_positions
 from ringrift_core.nn.autotune.result_cache import load_or_measure
 from ringrift_core.nn.autotune.speed_measurement import TunedSettings, describe_hardware, measure_throughput
 from ringrift_core.nn.backends.compiled_trunk import describe_triton_tools
@@ -42,11 +42,15 @@ def compile_if_faster(evaluator: NetEvaluator, beat: Beat) -> None:
 
 
 def benchmark_compiled(evaluator: NetEvaluator, plain: TunedSettings) -> TunedSettings:
-    """Time the evaluator and a compiled copy, and return the better settings. Return `plain` if compiling fails."""
-    positions = random_positions(evaluator.net, evaluator.batch)
+    """Time the evaluator and a compiled copy, and return the better settings. Return `plain` if compiling fails.
+
+    The batch is large and already encoded, as in selfplay with CUDA kernels. Otherwise the cores would set the speed.
+    """
+    positions = random_positions(evaluator.net, CUDA_BATCHES[-1])
+    arrays = evaluator.encode(positions)
     compiled_evaluator = NetEvaluator(evaluator.net, evaluator.device, evaluator.dtype, evaluator.batch, compiled=True)
-    compiled_speed = measure_throughput(partial(compiled_evaluator.evaluate, positions), len(positions))
-    eager_speed = measure_throughput(partial(evaluator.evaluate, positions), len(positions))
+    compiled_speed = measure_throughput(partial(compiled_evaluator.run_net, arrays), len(positions))
+    eager_speed = measure_throughput(partial(evaluator.run_net, arrays), len(positions))
     if compiled_evaluator.compile_failed:  # both ran uncompiled, so any difference is noise
         return plain
     is_faster = compiled_speed > COMPILED_GAIN * eager_speed

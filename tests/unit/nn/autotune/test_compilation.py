@@ -32,6 +32,19 @@ def test_a_compiled_net_is_used_only_where_it_pays(card, evaluator, gain, compil
     assert evaluator.compiled == compiled
 
 
+def test_slow_cores_do_not_hide_the_gain(card, evaluator, monkeypatch):
+    encode = NetEvaluator.encode
+
+    def encode_slowly(self, positions):
+        card.now_s += 1e-3 * len(positions)
+        return encode(self, positions)
+
+    monkeypatch.setattr(NetEvaluator, "encode", encode_slowly)
+    card.compiled_gain = 1.4
+    compile_if_faster(evaluator, beat)
+    assert evaluator.compiled, "CUDA kernels encode their positions themselves"
+
+
 def test_the_next_job_measures_nothing(card, evaluator):
     card.compiled_gain = 1.4
     compile_if_faster(evaluator, beat)
