@@ -19,7 +19,7 @@ SELFPLAY_CONSIDERED_MAX = 16  # selfplay considers one root decision per two sim
 # Version 2: a policy target needs the values of several decisions, even when the best one is obvious.
 SELFPLAY_ROOT_WIDTH = 0.25
 SELFPLAY_TARGET_WEIGHT = 60.0
-SELFPLAY_EFFORT = 1.0
+SELFPLAY_EFFORT = 0.1  # finds nearly all wins (benchmarks/missed_wins.py); the proofs of more effort hold up a GPU
 
 
 @dataclass(frozen=True, slots=True)
