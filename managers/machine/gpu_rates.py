@@ -25,9 +25,9 @@ class Rate(NamedTuple):
     source: str
 
 
-SELFPLAY = Rate(20_000, "samples/s of selfplay on an RTX 4090", "assumed; the CUDA kernels are not measured")
-TRAINING = Rate(200_000, "draws/s in large batches on an RTX 4090", "assumed; the CUDA graph is not measured")
-SHORTEST_STEP = Rate(0.0027, "s of GPU time for a step with a batch of 256", "measured on an H200, without a graph")
+SELFPLAY = Rate(20_000, "samples/s of selfplay on an RTX 4090", "assumed; an H200 plays 48,000 without the solver")
+TRAINING = Rate(200_000, "draws/s in large batches on an RTX 4090", "assumed; only small batches are measured")
+SHORTEST_STEP = Rate(0.0025, "s for a step with a batch of 256", "measured on an H200 by `ringrift bench train`")
 CORE_SELFPLAY = Rate(222, "samples/s of selfplay on one core", "measured on Zen 3 by benchmarks.board_costs")
 # Fitted to `ringrift bench selfplay` with nano and micro, and to benchmarks.board_costs on all boards, within a third.
 CORE_SEARCH = Rate(80e-6, "s of a core to search a position", "fitted to measurements on a Xeon and Zen 3")
