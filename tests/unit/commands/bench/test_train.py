@@ -58,7 +58,7 @@ def test_the_trainer_is_compared_with_a_bare_loop_that_really_trains(machine, mo
     monkeypatch.setattr(torch.optim, "AdamW", lambda *_, **_options: optimizer)  # a real one takes a second to import
     result = train.compare_with_bare_loop(net, CPU, feed, steps=2, runs=1)
     assert (result.trainer_per_s, result.bare_per_s, result.share) == (40, 80, 0.5)
-    assert net.weight == 1 - 4 * 3, "four steps, each with a fresh gradient"
+    assert net.weight == 1 - 3 * (train.WARM_UP_STEPS + 4), "each step has a fresh gradient"
 
 
 def test_the_report_compares_the_choice_of_a_job_with_the_fastest_options():
