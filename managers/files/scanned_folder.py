@@ -31,20 +31,26 @@ class ScannedFolder:
     _changed: tuple[int, float] = (-1, 0.0)  # the folder's mtime in nanoseconds, and when a scan first saw it
     # The folder was listed at least SCAN_S after that, so any later change must give it a new mtime.
     _settled: bool = False
+    _final_names: list[str] | None = None  # the last listing, if none of its files needs another check
     _found: dict[str, tuple[FileStamp, FileRef | None]] = field(default_factory=dict)  # by file name
 
     def __iter__(self) -> Iterator[tuple[str, FileRef]]:
         """Yield the valid files with their names, as of the last scan."""
         return ((name, ref) for name, (_, ref) in self._found.items() if ref is not None)
 
-    def scan(self, now: float) -> bool:
-        """Check for changes, and return whether there are any. `now` is in monotonic seconds."""
+    def get(self, name: str) -> FileRef | None:
+        """Return a file as of the last scan, or None if it is missing or invalid."""
+        _, ref = self._found.get(name, (None, None))
+        return ref
+
+    def scan(self, now: float) -> set[str]:
+        """Return the names of the files that have come, changed or gone. `now` is in monotonic seconds."""
         try:
             changed_ns = self.folder.stat().st_mtime_ns
             if changed_ns != self._changed[0]:
                 self._changed = changed_ns, now
             elif self._settled:
-                return False
+                return set()
             names = os.listdir(self.folder)
             self.problem = ""
         except OSError as error:
@@ -53,6 +59,11 @@ class ScannedFolder:
             is_missing = isinstance(error, FileNotFoundError)
             self.problem = "" if is_missing else f"{self.folder}: cannot be listed: {error.strerror}"
 
+        has_aged = now - self._changed[1] >= SCAN_S
+        if names == self._final_names:
+            self._settled = has_aged
+            return set()
+
         errors: list[str] = []
         entries = {}
         for name in names:
@@ -60,11 +71,16 @@ class ScannedFolder:
             if entry is not None:
                 entries[name] = entry
         self.read_error = errors[0] if errors else ""
-        self._settled = now - self._changed[1] >= SCAN_S and not (self.is_index or self.read_error)
+        self._settled = has_aged and not (self.is_index or self.read_error)
+        valid_count = sum(ref is not None for _, ref in entries.values())
+        is_final = self.never_change and valid_count == sum(name.endswith(self.suffix) for name in names)
+        self._final_names = names if is_final else None
 
-        has_changed = entries != self._found
+        before = self._found
         self._found = entries
-        return has_changed
+        if entries == before:
+            return set()
+        return {name for name in entries.keys() | before.keys() if entries.get(name) is not before.get(name)}
 
     def _scan_file(self, name: str, errors: list[str]) -> tuple[FileStamp, FileRef | None] | None:
         """Return a file's entry, or None if the file is gone or unreadable. Appends read errors to `errors`."""

@@ -11,11 +11,13 @@ import asyncio
 import hashlib
 import re
 import time
-from collections.abc import Callable, Collection, Iterable
+from bisect import bisect_left, insort
+from collections.abc import Callable, Collection, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
+from operator import attrgetter
 from pathlib import Path
 from threading import Lock
 
@@ -36,6 +38,7 @@ from ringrift_core.storage import UnreadableError, list_folder, read_bounded, wa
 INDEXED_MAX = 1000  # shards that enter the index in one count
 WAIT_S = 10.0  # how long a count waits for a scan; the first scan reads every manifest
 DELETE_ERROR_S = 900.0  # how long a failed deletion is reported; longer than the time between two attempts
+NEWEST_FIRST = attrgetter("newest_first_key")
 # Finds the shards in a run's window.json
 WINDOW_STEMS = re.compile(f'"sha256": *"([0-9a-f]{{{shard_manifest.STEM_DIGITS}}})')
 
@@ -61,13 +64,14 @@ class ShardTable:
         self._folder = folder
         self._monotonic = monotonic
         self._has_job_ended = has_job_ended
-        self._index = ShardIndex(folder.shard_index)
+        self._index = ShardIndex(folder.shard_index, is_only_writer=True)
         self._own = {game: self._new_scanner(game, own=True) for game in map(str, CONFIG_KEYS)}
         self._copied = [self._new_scanner(game, own=False) for game in self._own]
         # A separate thread, so that callers who wait for a scan do not fill the shared pool
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="shards")
         self._scanned_at: float | None = None
         self._refs: tuple[FileRef, ...] = ()
+        self._by_name: dict[str, FileRef] = {}  # by the file name of the manifest
         self._by_digest: dict[str, FileRef] = {}  # also by the digests of the manifests
         self._lock = Lock()  # guards changes of `announced`
         # The inputs and the result of each configuration's last count
@@ -129,7 +133,7 @@ class ShardTable:
             # This is the first count since the start, so only the index knows what was announced.
             self.mark_replicated(self._index.names_in(folder))
 
-        own_stems = {ref.stem for ref in refs if ref.own and ref.game == game}
+        own_stems = {ref.stem for _, ref in self._own[game]}
         if is_alone:
             self.mark_replicated(own_stems)
         announced = self.announced  # read once, because other threads may replace it
@@ -210,18 +214,35 @@ class ShardTable:
         if self._scanned_at is not None and now - self._scanned_at < SCAN_S and not at_once:
             return self._refs
 
-        folders = [*self._copied, *self._own.values()]  # own shards come last, so that they override fetched copies
-        changed = [scanned.scan(now) for scanned in folders]
-        if any(changed) or is_first:
-            refs_by_digest = {ref.sha256: ref for scanned in folders for _, ref in scanned}
-            self._by_digest = refs_by_digest | {ref.manifest: ref for ref in refs_by_digest.values() if ref.manifest}
-            self._refs = tuple(sorted(refs_by_digest.values(), key=lambda ref: ref.newest_first_key))
+        folders = [*self._own.values(), *self._copied]  # own shards come first, so that they override fetched copies
+        if names := {name for scanned in folders for name in scanned.scan(now)}:
+            self._update_refs(names, folders)
 
         # If the index is lost, announce all own shards: old ones may have no copies any more.
         if is_first and not self._folder.shard_index.exists():
             self.mark_replicated(ref.stem for ref in self._refs if ref.own)
         self._scanned_at = self._monotonic()
         return self._refs
+
+    def _update_refs(self, names: Iterable[str], folders: Sequence[ScannedFolder]) -> None:
+        """Replace the rows of the manifests that have changed, without sorting the others again."""
+        refs = list(self._refs)
+        by_digest = dict(self._by_digest)  # other threads are reading the present one
+        new_refs = []
+        for name in names:
+            if old := self._by_name.pop(name, None):
+                del refs[bisect_left(refs, old.newest_first_key, key=NEWEST_FIRST)]
+                by_digest.pop(old.sha256, None)
+                by_digest.pop(old.manifest or "", None)
+            if new := next(filter(None, (scanned.get(name) for scanned in folders)), None):
+                self._by_name[name] = new
+                new_refs.append(new)
+
+        for ref in sorted(new_refs, key=NEWEST_FIRST):  # in this order, the first scan only appends
+            insort(refs, ref, key=NEWEST_FIRST)
+            by_digest |= dict.fromkeys(filter(None, (ref.sha256, ref.manifest)), ref)
+        self._by_digest = by_digest
+        self._refs = tuple(refs)
 
     def _shard_folder(self, game: str, *, own: bool) -> Path:
         return self._folder.shards(game) if own else self._folder.fetched_shards(game)

@@ -9,7 +9,6 @@ from its folder still counts, unless it is in the folder's quarantine. A shard i
 index is lost, the next scan makes a new one from the folders; it then lacks the shards that were deleted before.
 """
 
-import json
 import logging
 import os
 import sqlite3
@@ -21,7 +20,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from ringrift_core.errors import StorageError
-from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
+from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.selfplay import shard_manifest
 from ringrift_core.sqlite_database import DatabaseFormat, SqliteDatabase
@@ -45,7 +44,7 @@ DAMAGE_ADVICE = (
 DATABASE_FORMAT = DatabaseFormat("index of shards", APPLICATION_ID, 1, TABLES, DAMAGE_ADVICE)
 SUMS = """
 SELECT config_key, sum(games), sum(samples), sum(evaluations), max(created_at), count(*), sum(state = 'kept')
-FROM shards WHERE config_key IN (SELECT value FROM json_each(?)) AND state = ? GROUP BY config_key
+FROM shards WHERE state != 'quarantined' GROUP BY config_key
 """
 
 logger = logging.getLogger(__name__)
@@ -138,10 +137,12 @@ class _FolderDiff:
 class ShardIndex:
     """The index file; nothing is held open, and several processes may use it at once."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, *, is_only_writer: bool = False) -> None:
+        """An object that `is_only_writer` adds new shards to its last totals, instead of summing all shards again."""
         self._database = SqliteDatabase(path, DATABASE_FORMAT)
-        self._deleted_totals: dict[str, ShardTotals] = {}
-        self._absent_count: int | None = None  # the shards in no folder when those were summed; None: sum them again
+        self._is_only_writer = is_only_writer
+        self._last_totals: Mapping[str, ShardTotals] = {}
+        self._last_places = 0  # rows of `places` at that time, by which a lost file is noticed
 
     def scan(self, folder: Path, most: int | None = None, names: Set[str] | None = None) -> ShardScanResult:
         """Update the index from a folder.
@@ -159,15 +160,16 @@ class ShardIndex:
         change = _diff_folder(folder, present, indexed, most)
 
         has_changed = change.found or change.gone or change.refused != indexed.refused
-        if change.gone or any(manifest.parts for manifest in change.found):
-            self._absent_count = None
-        if not has_changed and self._database.path.exists():
-            with self._database.read_transaction() as connection:
-                totals = self._sum_totals(connection)
-        else:
-            with self._database.write_transaction() as connection:
+        must_write = has_changed or not self._database.path.exists()
+        with self._database.write_transaction() if must_write else self._database.read_transaction() as connection:
+            totals = self._extend_last_totals(connection, change)
+            if must_write:
                 _apply_diff_to_index(connection, folder_key, change)
-                totals = self._sum_totals(connection)
+            if totals is None:
+                totals = _sum_totals(connection)
+            places = _count_places(connection)
+        self._last_totals = totals
+        self._last_places = places
 
         suffix = shard_manifest.MANIFEST_SUFFIX
         refused = tuple(RefusedShard(f"{stem}{suffix}", change.refused[stem].reason) for stem in sorted(change.refused))
@@ -178,23 +180,27 @@ class ShardIndex:
     def totals(self, key: ConfigKey) -> ShardTotals:
         """The totals of a configuration in all scanned folders."""
         with self._database.read_transaction() as connection:
-            return self._sum_totals(connection).get(str(key), ShardTotals())
+            return _sum_totals(connection).get(str(key), ShardTotals())
 
     def names_in(self, folder: Path) -> frozenset[str]:
         """The names of the shards that were in a folder at its last scan."""
         with self._database.read_transaction() as connection:
             return frozenset(_load_indexed(connection, self._relative_path(folder)).stems)
 
-    def _sum_totals(self, connection: sqlite3.Connection) -> dict[str, ShardTotals]:
-        """The totals by config key. Deleted shards pile up for ever, so they are summed only when they change."""
-        kept = _query_totals(connection, ShardPresence.KEPT)
-        (all_count,) = connection.execute("SELECT count(*) FROM shards").fetchone()
-        absent_count = all_count - sum(totals.shards for totals in kept.values())
-        if absent_count != self._absent_count:
-            self._deleted_totals = _query_totals(connection, ShardPresence.DELETED)
-            self._absent_count = absent_count
-        deleted = self._deleted_totals
-        return {name: kept.get(name, ShardTotals()) + deleted.get(name, ShardTotals()) for name in kept | deleted}
+    def _extend_last_totals(self, connection: sqlite3.Connection, change: _FolderDiff) -> dict[str, ShardTotals] | None:
+        """Return the totals after a change that only adds unknown shards, or None if all must be summed again."""
+        is_unchanged = self._is_only_writer and 0 < self._last_places == _count_places(connection)
+        if not is_unchanged or change.gone:
+            return None
+        totals = dict(self._last_totals)
+        for manifest in change.found:
+            if manifest.parts or connection.execute("SELECT 1 FROM shards WHERE stem = ?", (manifest.stem,)).fetchone():
+                return None
+            row = _shard_row(manifest)
+            created_at = datetime.fromisoformat(row.created_at)
+            added = ShardTotals(row.games, row.samples, row.evaluations, created_at, shards=1, shards_kept=1)
+            totals[row.config_key] = totals.get(row.config_key, ShardTotals()) + added
+        return totals
 
     def _relative_path(self, folder: Path) -> str:
         """The path of a folder relative to the index, so that both can be moved together."""
@@ -358,10 +364,13 @@ def _build_row(
     return ShardIndexRow(stem, str(manifest.header.config_key), games, samples, evaluated, created_at, state)
 
 
-def _query_totals(connection: sqlite3.Connection, state: ShardPresence) -> dict[str, ShardTotals]:
-    """The totals of the shards in one state, by config key. Naming the keys lets SQLite skip the other states."""
-    rows = connection.execute(SUMS, (json.dumps([str(key) for key in CONFIG_KEYS]), state))
+def _count_places(connection: sqlite3.Connection) -> int:
+    return int(connection.execute("SELECT count(*) FROM places").fetchone()[0])
+
+
+def _sum_totals(connection: sqlite3.Connection) -> dict[str, ShardTotals]:
+    """The totals of all shards that count, by config key."""
     return {
         name: ShardTotals(games, samples, evaluations, datetime.fromisoformat(newest), shards, kept)
-        for name, games, samples, evaluations, newest, shards, kept in rows
+        for name, games, samples, evaluations, newest, shards, kept in connection.execute(SUMS)
     }

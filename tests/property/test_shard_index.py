@@ -28,7 +28,7 @@ class Shards(RuleBasedStateMachine):
         self.folders = [self.root / name for name in ("own", "fetched")]
         for folder in self.folders:
             (folder / QUARANTINE).mkdir(parents=True)
-        self.index = ShardIndex(self.root / "index.sqlite")
+        self.index = ShardIndex(self.root / "index.sqlite", is_only_writer=True)
         self.manifests = [manifest(number, games=10**number) for number in range(SHARDS)]
         self.there: set[tuple[int, int]] = set()  # as scanned
         self.counted: set[int] = set()
@@ -57,7 +57,7 @@ class Shards(RuleBasedStateMachine):
     @rule(where=WHERE)
     def scanned(self, where: int) -> None:
         self.steps += 1
-        self.index.scan(self.folders[where])
+        assert self.index.scan(self.folders[where]).of(KEY) == self.index.totals(KEY)
         for which in range(SHARDS):
             if self.path(where, which).exists():
                 self.there.add((where, which))

@@ -5,13 +5,15 @@ still count in the state's totals. An audited guest is not an archive: it delete
 replay window, and newer ones too if its disk is small.
 
 A GPU writes 30,000 shards a day, and counting, listing and building a window take time for each. So an own node lists
-only its newest LISTED_SAMPLES and what training needs. It sets the others aside until the disk is full.
+only its newest LISTED_SAMPLES and what each game's next run will read. It sets the others aside until the disk is
+full.
 """
 
 import asyncio
 import logging
 import shutil
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from itertools import islice
 from pathlib import Path
 from types import MappingProxyType
 
@@ -23,10 +25,11 @@ from managers.runtime.condition import ConditionType
 from managers.runtime.duties import DutySpec
 from managers.runtime.every import periodic_service
 from managers.state.cluster_state import ClusterState
+from managers.state.records.jobs import JobStatus
 from p2p.exchange.audits.shard_acceptance import replay_window_start
 from p2p.exchange.context import FileExchangeContext
 from ringrift_core.game.config_key import CONFIG_KEYS
-from ringrift_core.training.replay_window.window_size import reachable_samples
+from ringrift_core.training.replay_window.window_size import next_window_samples, reachable_samples
 from ringrift_core.units import GB
 
 POLL_S = 60.0
@@ -136,24 +139,36 @@ def _delete_first(shards: Iterable[OldShard], wanted_bytes: float) -> int:
 
 
 def find_surplus_shards(refs: Sequence[FileRef], state: ClusterState) -> list[FileRef]:
-    """Return the shards that are neither among the newest LISTED_SAMPLES nor needed for training."""
+    """Return the shards that are neither among the newest LISTED_SAMPLES nor needed for the next runs."""
     beyond = set[str]()
     samples = 0
     for ref in sorted(refs, key=lambda shard: shard.newest_first_key):
         if samples >= LISTED_SAMPLES:
             beyond.add(ref.sha256)
         samples += ref.rows
-    expired = _find_expired_in_cluster(refs, state, windows=LISTED_WINDOWS) if beyond else []
-    return [ref for ref in expired if ref.sha256 in beyond]
+    if not beyond:
+        return []
+    samples_to_keep = {game: LISTED_WINDOWS * _count_next_window(state, game) for game in {ref.game for ref in refs}}
+    return [ref for ref in _find_older_shards(refs, samples_to_keep) if ref.sha256 in beyond]
+
+
+def _count_next_window(state: ClusterState, game: str) -> int:
+    """Count the present samples that a game's next run reads, if it waits for as many new ones as the last run did."""
+    learner = state.learner(game)
+    runs = (job.task for job in state.jobs.finished_for_game(game, "training") if job.status is JobStatus.SUCCEEDED)
+    earlier_rows = next((run.rows_made for run in islice(runs, 1, None) if run.kind == "training"), 0)
+    return next_window_samples(
+        learner.total_data.rows, learner.untrained_data.rows, learner.trained_rows - earlier_rows
+    )
 
 
 def _find_expired_in_cluster(
-    refs: Sequence[FileRef], state: ClusterState, elsewhere: Collection[str] = (), windows: float = WINDOWS
+    refs: Sequence[FileRef], state: ClusterState, elsewhere: Collection[str] = ()
 ) -> list[FileRef]:
     learners = [state.learner(game) for game in {ref.game for ref in refs}]
     samples_made = {learner.game: learner.total_data.rows for learner in learners}
     new_samples = {learner.game: learner.untrained_data.rows for learner in learners}
-    return find_expired_shards(refs, elsewhere, samples_made, new_samples, windows)
+    return find_expired_shards(refs, elsewhere, samples_made, new_samples)
 
 
 def choose_guest_evictions(mine: Iterable[FileRef], starts: Mapping[str, float], shortage: int) -> list[FileRef]:
@@ -180,7 +195,6 @@ def find_expired_shards(
     elsewhere: Collection[str],
     samples_made: Mapping[str, int],
     new_samples: Mapping[str, int] = MappingProxyType({}),
-    windows: float = WINDOWS,
 ) -> list[FileRef]:
     """Return the shards that are older than any training's window, in the order in which to delete them.
 
@@ -188,14 +202,21 @@ def find_expired_shards(
     and `new_samples` those that no run has read yet.
     """
     samples_to_keep = {
-        game: windows * reachable_samples(total, new_samples.get(game, 0)) for game, total in samples_made.items()
+        game: WINDOWS * reachable_samples(total, new_samples.get(game, 0)) for game, total in samples_made.items()
     }
-    newest_first = sorted(mine, key=lambda shard: shard.newest_first_key)
-    expired_refs = list[FileRef]()
+    expired_refs = _find_older_shards(mine, samples_to_keep)
+    return sorted(expired_refs, key=lambda shard: (shard.sha256 not in elsewhere, shard.at))
+
+
+def _find_older_shards(refs: Iterable[FileRef], samples_to_keep: Mapping[str, float]) -> list[FileRef]:
+    """Return the shards beyond so many of each game's newest samples."""
+    samples_left = dict(samples_to_keep)
+    newest_first = sorted(refs, key=lambda shard: shard.newest_first_key)
+    older_refs = list[FileRef]()
     merged = {stem for ref in newest_first for stem in ref.parts}
     for ref in newest_first:
-        if samples_to_keep[ref.game] <= 0:
-            expired_refs.append(ref)
+        if samples_left[ref.game] <= 0:
+            older_refs.append(ref)
         if ref.stem not in merged:  # the samples of a part count with its merged shard
-            samples_to_keep[ref.game] -= ref.rows
-    return sorted(expired_refs, key=lambda shard: (shard.sha256 not in elsewhere, shard.at))
+            samples_left[ref.game] -= ref.rows
+    return older_refs

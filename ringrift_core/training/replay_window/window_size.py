@@ -41,3 +41,9 @@ def planned_window_size(total: int, new: int) -> int:
 def reachable_samples(total: int, new: int) -> int:
     """Return how many of the newest samples a running or future run may read, if `new` have not been trained on."""
     return max(replay_window_size(total), planned_window_size(total, new))
+
+
+def next_window_samples(total: int, new: int, expected_new: int) -> int:
+    """Return how many of the present samples the next run reads, if its `new` ones grow to `expected_new` first."""
+    coming = max(0, min(expected_new, PLANNED_WINDOW_MAX // WINDOW_RUNS) - new)
+    return reachable_samples(total + coming, new + coming) - coming

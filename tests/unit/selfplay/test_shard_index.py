@@ -198,7 +198,7 @@ def test_a_scan_that_fails_keeps_nothing(index, folder, monkeypatch):
         raise OSError(28, "No space left on device")
 
     with monkeypatch.context() as patch:
-        patch.setattr(shard_index, "_query_totals", failing)  # the last thing within the transaction
+        patch.setattr(shard_index, "_count_places", failing)  # the last thing within the transaction
         with pytest.raises(StorageError, match="No space left"):
             index.scan(folder)
     assert index.totals(HEX) == before

@@ -27,7 +27,7 @@ def test_only_an_index_keeps_trying_its_invalid_files(tmp_path, is_index, invali
     (tmp_path / "valid.json").touch()
     (tmp_path / "invalid.json").touch()
     scanned = ScannedFolder(tmp_path, read, ".json", is_index=is_index)
-    assert [scanned.scan(now) for now in (100, 200, 300)] == [True, False, False]
+    assert [scanned.scan(now) for now in (100, 200, 300)] == [{"valid.json", "invalid.json"}, set(), set()]
     assert sorted(reads) == ["invalid"] * invalid_reads + ["valid"]
 
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import random
 import threading
 from pathlib import Path
 
@@ -78,6 +79,21 @@ def test_a_quarantined_shard_no_longer_counts(folder: NodeFolder):
     for path in folder.shards(GAME).glob(f"{stems[0]}.*"):
         path.rename(path.parent / QUARANTINE / path.name)
     assert counted(table, is_alone=True) == (2, 0)
+
+
+def test_a_list_that_follows_changes_is_the_one_that_a_new_table_finds(folder: NodeFolder):
+    table = started(folder)
+    places = folder.shards(GAME), folder.fetched_shards(GAME)
+    rng = random.Random(1)
+    for _ in range(30):
+        number = rng.randrange(4)
+        place = rng.choice(places)
+        shard = write_fake_shard(place, bytes([number]), hour=number % 3)
+        if rng.random() < 0.4:
+            shard_table.remove_shard(place / f"{shard.stem}.npz")
+        new_table = started(folder)
+        assert table.list_shards_blocking() == new_table.list_shards_blocking()
+        assert table.find_path(shard.blob.sha256) == new_table.find_path(shard.blob.sha256)
 
 
 def test_a_folder_that_cannot_be_listed_is_an_error(folder: NodeFolder):

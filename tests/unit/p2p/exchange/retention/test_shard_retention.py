@@ -15,11 +15,17 @@ from managers.state.commands import ReportSelfplayCount
 from managers.state.records.learners import SelfplayCount
 from p2p.backup.contents import list_files
 from p2p.exchange.retention import shard_retention
-from p2p.exchange.retention.shard_retention import ShardRetention, disk_shortage_bytes, find_expired_shards
+from p2p.exchange.retention.shard_retention import (
+    ShardRetention,
+    disk_shortage_bytes,
+    find_expired_shards,
+    find_surplus_shards,
+)
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
+from ringrift_core.training.replay_window.window_size import PLANNED_WINDOW_MAX, reachable_samples
 from ringrift_core.training.run_files.run_folder import WINDOW_FILE
-from tests.support.builders.cluster_state import START, A, B, single_node
+from tests.support.builders.cluster_state import START, A, B, digest, single_node
 from tests.support.nodes.exchange_node import INVITED, RENTED, SHARD_BYTES, digests, fake_shard, write_file
 from tests.support.nodes.file_holder import GAME, random_content, write_fake_shard
 from tests.support.nodes.lone_node import StubNode
@@ -165,6 +171,23 @@ def test_old_shards_are_set_aside_once_they_count_and_deleted_first_when_the_dis
     node.free_bytes += disk_shortage_bytes(node) - SHARD_BYTES
     node.run(ShardRetention(node.files).run_pass())
     assert (node.stored_shards(), list_set_aside(node)) == (digests(*newest), set())
+
+
+@pytest.mark.parametrize(("turns", "turn_shards"), [(1, 100), (2, 100), (24, 100), (24, 10), (1, 1000)])
+def test_what_stays_listed_fills_the_next_runs_window_with_little_to_spare(monkeypatch, turns, turn_shards):
+    monkeypatch.setattr(shard_retention, "LISTED_SAMPLES", ROWS)
+    cluster = single_node()
+    for turn in range(1, turns + 1):
+        count = SelfplayCount(games=turn, rows=turn * turn_shards * ROWS)
+        cluster.do(ReportSelfplayCount(game=GAME, node=cluster.node, count=count))
+        cluster.train_net(digest(turn), GAME)
+    template = fake_shard(0, rows=ROWS).ref
+    refs = [template.model_copy(update={"sha256": digest(at), "at": at}) for at in range(turns * turn_shards)]
+
+    listed_samples = ROWS * (len(refs) - len(find_surplus_shards(refs, cluster.state)))
+    new_samples = min(turn_shards * ROWS, PLANNED_WINDOW_MAX // 2)
+    old_samples = reachable_samples(count.rows + new_samples, new_samples) - new_samples
+    assert old_samples <= listed_samples < 1.5 * old_samples
 
 
 def test_a_copy_is_set_aside_after_its_original_within_the_quota_and_is_not_fetched_again(build_node, monkeypatch):
