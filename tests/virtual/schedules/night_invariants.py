@@ -86,6 +86,7 @@ class NightInvariants:
             self._checked_withdrawals = self._withdrawn
             for game in self._night.summary()["games"]:
                 yield from self._check_strength(game)
+                yield from self._check_raters(game)
             yield from self._check_gains_that_earn_money()
 
     def _check_unattended_machines(self, now):
@@ -171,6 +172,7 @@ class NightInvariants:
         yield from self._check_cost(summary["cost"])
         for game in summary["games"]:
             yield from self._check_strength(game)
+            yield from self._check_raters(game)
         if self._restored_at == inf:
             yield from self._check_counts()
         yield from self._check_withdrawals()
@@ -217,6 +219,15 @@ class NightInvariants:
             error = max((point["high"] - point["low"]) / 4, sqrt(share * (1 - share) / 200))
             if abs(point["share"] - share) > STANDARD_ERRORS * error:
                 yield f"the summary shows a win rate of {point['share']:.2f} in {game}, but the truth is {share:.2f}"
+
+    def _check_raters(self, row):
+        """A withdrawn guest's ratings must be gone even if they are true, since nobody can know that."""
+        learner = self._owner.state.learner(row["game"])
+        shown_times = {point["at"] for point in row["curve"]}
+        for reign in (reign for reign in learner.reigns if reign.at in shown_times):
+            rating = learner.ladder_ratings.get(reign.sha256)
+            if rating is not None and rating.node in self._withdrawn:
+                yield f"the summary shows a rating of {row['game']} by the withdrawn guest {rating.node}"
 
     def _check_gains_that_earn_money(self):
         view = self._night.owner.renting._create_cluster_adapter().view()
