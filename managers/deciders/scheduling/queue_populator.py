@@ -202,12 +202,11 @@ class QueuePopulator:
         if task.sims == sims or task.model in NET_FREE_EVALUATORS:
             return False
         runtime_s = self._runtime_s(job, now)
-        is_planned = self._settings.selfplay.sims == "auto" and not task.games
-        # A deeper search ends a surplus, and the plan then returns to the search that caused it. So a deep job stays
-        # longer, or all jobs would restart every few minutes.
-        if is_planned and task.sims > sims:
-            return runtime_s >= OUTDATED_JOBS * self._time_slice_s
-        return (is_planned and SHALLOW * task.sims <= sims) or runtime_s >= self._time_slice_s
+        if self._settings.selfplay.sims != "auto" or task.games:
+            return runtime_s >= self._time_slice_s
+        # A deeper search ends a surplus, and the plan then returns to the search that caused it. So a job stays unless
+        # it is far too shallow, or all jobs would restart every few minutes.
+        return SHALLOW * task.sims <= sims or runtime_s >= OUTDATED_JOBS * self._time_slice_s
 
     @property
     def _time_slice_s(self) -> float:

@@ -286,6 +286,7 @@ def populate(state, *games, **selfplay_settings):
     [
         (make_job(make_play(), "a"), 64, "auto", True),
         (make_job(make_play(), "a"), 32, "auto", False),
+        (make_job(make_play(), "a", ago_s=2000), 32, "auto", False),
         (make_job(make_play(), "a", ago_s=86_400), 32, "auto", True),
         (make_job(make_play(sims=32), RENTAL_1), 64, "auto", False),
         (make_job(make_play(sims=64), "a", ago_s=2000), 32, "auto", False),
