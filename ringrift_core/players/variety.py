@@ -32,7 +32,8 @@ class Allowance(NamedTuple):
     rounds: int
 
 
-USUAL_ALLOWANCE = Allowance(first_round=0.007, rounds=4)
+# By the number of seats. With more opponents, each needs to supply less of the variety.
+MULTIPLAYER_ALLOWANCES = {3: Allowance(first_round=0.007, rounds=4), 4: Allowance(first_round=0.005, rounds=2)}
 # By seat. A lone opponent must supply all the variety, and often has one clearly best decision for several turns.
 # Seat 1 has a random first placement, and seat 2 a lead to spend.
 TWO_PLAYER_ALLOWANCES = {1: Allowance(first_round=0.01, rounds=12), 2: Allowance(first_round=0.02, rounds=10)}
@@ -97,7 +98,7 @@ def list_first_placements(board: Board, placements: Collection[int]) -> list[int
 def compute_allowed_loss(state: StateVector) -> float:
     """Return the mover's allowance for one decision. It follows from the turn alone, because servers keep no games."""
     seats = int(state[at.SEATS])
-    allowance = TWO_PLAYER_ALLOWANCES[int(state[at.PLAYER])] if seats == 2 else USUAL_ALLOWANCE
+    allowance = TWO_PLAYER_ALLOWANCES[int(state[at.PLAYER])] if seats == 2 else MULTIPLAYER_ALLOWANCES[seats]
     finished_rounds = (int(state[at.TURN]) - 1) // seats
     return allowance.first_round * max(0.0, 1 - finished_rounds / allowance.rounds)
 

@@ -72,7 +72,7 @@ def test_the_first_placement_is_one_ring_and_differs_by_more_than_a_symmetry():
     assert len({game.board.symmetries[:, placement.cell].min() for placement in placements}) >= 6  # of 9
 
 
-def test_only_two_players_have_larger_allowances():
+def test_more_players_have_smaller_allowances():
     def list_allowances(key: str) -> list[float]:
         game = Game.start(key, swap=False)
         allowances = []
@@ -84,6 +84,7 @@ def test_only_two_players_have_larger_allowances():
 
     assert list_allowances("square8_2p") == [0.01, 0.01, 0.02]
     assert list_allowances("square8_3p") == [0.007] * 3
+    assert list_allowances("square8_4p") == [0.005] * 3
 
 
 def test_a_winning_reply_is_found_only_at_the_end_of_a_losing_turn():
