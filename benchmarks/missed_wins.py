@@ -3,7 +3,7 @@
     python -m benchmarks.missed_wins square8_2p --games 256 --efforts 0 0.1 1
 
 The bundled net plays with the recipe's search, on one core. A far longer search of the solver then looks for the first
-turn in which the mover could have won. If another seat has won that game, all its samples have the wrong result.
+turn in which the mover could have won. If another agent has won that game, all its samples have the wrong result.
 """
 
 import argparse
@@ -29,14 +29,15 @@ JUDGING_EFFORT = 1024
 
 
 def has_wrong_winner(key: ConfigKey, game: PlayedGame) -> bool:
-    """Whether the first seat that could have won within its turn is not the winner."""
+    """Whether the first agent that could have won within its turn is not the winner."""
     start = Game.start(key)
     position = Position(start.board, np.array(start.row))
     for choice in game.choices.tolist():
         while len(legal := position.legal_decisions()) == 1:
             position.apply(legal[0])
         if can_win_this_turn(start.board, key.players, position.state[None], JUDGING_EFFORT)[0]:
-            return bool(position.fields[at.PLAYER] != game.ending.winner)
+            agent = position.fields[at.AGENT + position.fields[at.PLAYER]]  # after a swap, it differs from the seat
+            return bool(agent != game.ending.winner)
         position.apply(choice)
     return False
 
