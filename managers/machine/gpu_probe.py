@@ -251,9 +251,9 @@ class GpuProbe:
                 self._nvml.nvmlShutdown()
 
 
-def create_gpu_probe() -> GpuProbe:
+def create_gpu_probe(wait_s: float = WAIT_S) -> GpuProbe:
     """Create a probe for the GPUs that this process may use."""
-    return GpuProbe(time.monotonic, visible=visible_gpus())
+    return GpuProbe(time.monotonic, visible=visible_gpus(), wait_s=wait_s)
 
 
 def describe_nvml_error(error: Exception) -> str:

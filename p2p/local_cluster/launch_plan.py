@@ -5,7 +5,7 @@ A plan contains no secrets, because every user of the machine can see command li
 
 import json
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from managers.files.data_folders import local_node_name
@@ -57,6 +57,7 @@ class NodeLaunchPlan:
     metrics_port: int  # 0: none
     health_port: int  # 0: none
     tls: tuple[Path, Path] | None = None  # certificate and key; None: plain HTTP
+    gpus: str | None = None  # its CUDA_VISIBLE_DEVICES; None: inherited, so that it can report a broken driver
 
     @property
     def address(self) -> str:
@@ -121,6 +122,16 @@ def plan_nodes(
             tls=(folder / CERT_NAME, folder / KEY_NAME) if tls else None,
         )
         for number, (host, port) in enumerate(addresses)
+    )
+
+
+def assign_gpus(plans: Sequence[NodeLaunchPlan], gpus: Sequence[str]) -> tuple[NodeLaunchPlan, ...]:
+    """Give each GPU to one node that runs jobs. Nodes that shared a GPU would each start a job that fills it."""
+    if not gpus:
+        return tuple(plans)
+    workers = sum(plan.cores > 0 for plan in plans)  # they come first
+    return tuple(
+        replace(plan, gpus=",".join(gpus[number::workers] if plan.cores else ())) for number, plan in enumerate(plans)
     )
 
 

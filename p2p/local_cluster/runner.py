@@ -18,6 +18,7 @@ from typing import Protocol
 import numpy as np
 
 from managers.events.records import ActivityLine
+from managers.jobs.local.environment import DEVICES_VAR
 from managers.report.learning.champion_strength import FinalTestWait, RatingWait
 from managers.runtime.every import every
 from managers.runtime.service import Beat, RestartBudget, Service, ServiceState, ServiceStatus
@@ -305,11 +306,12 @@ class LocalCluster:
             self._all_failed.set()
 
     def _create_node_process(self, plan: NodeLaunchPlan) -> LoggedChildProcess:
+        gpus = {} if plan.gpus is None else {DEVICES_VAR: plan.gpus}
         return LoggedChildProcess(
             "p2p",
             self._spec.arguments[plan.name],
             log=plan.log_path,
-            environment=self._spec.environment,
+            environment={**self._spec.environment, **gpus},
             grace_s=self._spec.drain_s,
             kill_now=self._kill_now,
         )

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
 FOLDER = Path("out/cluster")
 END_S = 15.0  # time that a node gets to stop, in addition to jobs.stop_seconds
+GPU_DRIVER_WAIT_S = 30.0  # the GPUs are divided once, so a slow driver must have time to list them
 TOKEN_BYTES = 32
 
 
@@ -55,7 +56,7 @@ def up(
 ) -> None:
     """Run a cluster of several nodes on this machine until Ctrl-C; continues where it left off."""
     from p2p.cli.commands.loop import load_cli_settings, parse_game_options
-    from p2p.local_cluster.launch_plan import SharedNodeOptions, parse_setting_overrides, plan_nodes
+    from p2p.local_cluster.launch_plan import SharedNodeOptions, assign_gpus, parse_setting_overrides, plan_nodes
     from ringrift_core.system.resources import usable_cores
 
     setting_overrides = parse_setting_overrides(assignments or [])
@@ -68,6 +69,7 @@ def up(
     node = loaded.settings.node
     reject_custom_certificate(node)
     plans = plan_nodes(node, nodes, node.cores or usable_cores(), many_hosts=sys.platform == "linux", tls=tls)
+    plans = assign_gpus(plans, list_usable_gpus())
 
     # Validate the settings once more, with the peers that the nodes will get.
     load_cli_settings(config, profile, assignments or [], {**overrides, "node.peers": plans[0].peers}, games)
@@ -89,6 +91,14 @@ def up(
 
 
 # ---- before anything is started ----
+
+
+def list_usable_gpus() -> list[str]:
+    """Return the GPUs that work, by their names in CUDA_VISIBLE_DEVICES."""
+    from managers.jobs.gpu.allocator import cuda_device_id
+    from managers.machine.gpu_probe import create_gpu_probe
+
+    return [cuda_device_id(gpu) for gpu in create_gpu_probe(wait_s=GPU_DRIVER_WAIT_S).look().devices if not gpu.trouble]
 
 
 def describe_replaced_settings(loaded: "LoadedSettings", file: Path | None) -> Iterator[str]:

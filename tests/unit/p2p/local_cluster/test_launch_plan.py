@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from p2p.local_cluster.launch_plan import (
     NodeLaunchPlan,
     SharedNodeOptions,
+    assign_gpus,
     build_node_arguments,
     parse_setting_overrides,
     plan_nodes,
@@ -39,6 +40,19 @@ def test_all_cores_are_given_and_no_node_has_two_more_than_another(nodes: int, c
     assert sum(shares) == cores
     assert max(shares) - min(shares) <= 1
     assert shares == sorted(shares, reverse=True)
+
+
+@pytest.mark.parametrize(
+    ("cores", "gpus", "expected"),
+    [
+        (16, "a", ["a", "", ""]),
+        (16, "abcd", ["a,d", "b", "c"]),
+        (2, "abc", ["a,c", "b", ""]),
+        (16, "", [None, None, None]),
+    ],
+)
+def test_each_gpu_goes_to_one_node_that_runs_jobs(cores, gpus, expected):
+    assert [plan.gpus for plan in assign_gpus(plans(3, cores), list(gpus))] == expected
 
 
 def test_a_first_run_may_use_the_cores_of_the_nodes_that_rest():

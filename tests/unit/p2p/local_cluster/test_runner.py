@@ -10,7 +10,7 @@ from managers.events.records import ActivityLine
 from managers.report.status_records import NetInstallStatus
 from managers.runtime.service import RestartBudget
 from p2p.local_cluster import runner
-from p2p.local_cluster.launch_plan import plan_nodes
+from p2p.local_cluster.launch_plan import assign_gpus, plan_nodes
 from p2p.local_cluster.runner import LocalCluster, LocalClusterSpec
 from p2p.node.shutdown_signals import ShutdownState
 from ringrift_core.config.node_section import NodeSettings
@@ -65,6 +65,12 @@ def harness(processes, monkeypatch, tmp_path):
     monkeypatch.setattr(runner, "time", SimpleNamespace(monotonic=loop_monotonic))
     monkeypatch.setattr(runner, "BUDGET", RestartBudget(restarts_max=1, first_s=2, jitter=0, cooldown_s=120))
     return ClusterHarness(tmp_path)
+
+
+def test_a_node_sees_only_its_own_gpus(harness, processes):
+    harness.plans = assign_gpus(harness.plans, ["GPU-a"])
+    harness.run(minutes=0.05)
+    assert [process.environment["CUDA_VISIBLE_DEVICES"] for process in processes] == ["GPU-a", ""]
 
 
 def build_champion_status():
