@@ -7,6 +7,8 @@ from math import hypot, inf, sqrt
 
 from managers.essentials import essential_nets
 from managers.rental.deadlines import shutdown_margin_s
+from managers.rental.ledger import RentalPhase
+from managers.rental.ledger_updates import host_key
 from managers.rental.limits import first_lifetime_s
 from managers.state import commands
 from ringrift_core.config.rental_section import PROOF_MACHINES
@@ -40,6 +42,7 @@ class NightInvariants:
         self._checked_withdrawals = set()
         self._has_proof = False
         self._rentals = {}  # the ledger's latest entry for each machine
+        self._withdrawn_machines = {}  # the ledger's entries for withdrawn guests that the renter has yet to end
         self._restored_at = inf
         history.checks += [self._check_decision, self._check_champion]
 
@@ -78,6 +81,23 @@ class NightInvariants:
         yield from self._check_unattended_machines(now)
         if not is_disturbed and self._cluster.is_serving(OWNER):
             yield from self._check_new_withdrawals()
+            yield from self._check_hosts_are_blamed()
+        else:
+            self._withdrawn_machines = {}
+
+    def _check_hosts_are_blamed(self):
+        """A withdrawn guest also stops by itself, but then its host could be rented again."""
+        ledger = self._night.ledger
+        earlier = self._withdrawn_machines
+        self._withdrawn_machines = {
+            name: rental
+            for name, rental in ledger.rentals.items()
+            if rental.phase in {RentalPhase.JOINED, RentalPhase.DRAINING} and rental.node_name in self._withdrawn
+        }
+        for name, rental in earlier.items():
+            is_blamed = host_key(rental.provider, rental.host) in ledger.bad_hosts
+            if name not in self._withdrawn_machines and not is_blamed and ledger.end is None:
+                yield f"{rental.host} is not blamed, although its games have failed verification"
 
     def _check_new_withdrawals(self):
         """A liar's ratings must be gone at once, not only when the champions have been rated again."""
