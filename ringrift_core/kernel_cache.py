@@ -38,14 +38,7 @@ from ringrift_core.errors import InvariantError, StorageError
 from ringrift_core.game import batch  # noqa: F401 - this import and the next ones register all entries
 from ringrift_core.game.rules import jit, jit_cache
 from ringrift_core.game.rules.jit_cache import COMPLETE
-from ringrift_core.nn.kernels import (  # noqa: F401
-    encoding,
-    forward,
-    net_backprop,
-    policy_logits,
-    trunk_backprop,
-    weight_updates,
-)
+from ringrift_core.nn.kernels import encoding, forward, policy_logits, trunk_backprop  # noqa: F401
 from ringrift_core.players.kernels import lookahead  # noqa: F401
 from ringrift_core.search.kernels import (  # noqa: F401
     graph_leaves,

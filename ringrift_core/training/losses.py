@@ -1,7 +1,4 @@
-"""The training losses: policy and value cross-entropy, and the auxiliary ownership, score and finish losses.
-
-nn/kernels/loss_gradients.py computes the same losses for training on a CPU, and must change with this file.
-"""
+"""The training losses: policy and value cross-entropy, and the auxiliary ownership, score and finish losses."""
 
 from dataclasses import dataclass
 

@@ -31,8 +31,6 @@ from ringrift_core.game.rules import jit
 from ringrift_core.nn.backends.cpu_training import CpuTrainingNet
 from ringrift_core.nn.backends.gpu_transfer import tensor_device_name
 from ringrift_core.nn.net import Net, NetInputs, NetOutputs
-from ringrift_core.training.cpu_gradients import CpuGradients
-from ringrift_core.training.cpu_muon import CpuMuon
 from ringrift_core.training.loading.tensors import TrainingTargets
 from ringrift_core.training.losses import Losses, compute_losses
 from ringrift_core.training.mixed_precision import MixedPrecision
@@ -99,9 +97,7 @@ class Trainer:
         self._precision = MixedPrecision(device, dtype)
 
         use_cpu_kernels = device.type == "cpu" and not (bf16 or fp16) and jit.COMPILED
-        needs_autograd = distributed or loss_weight != 1 or not use_cpu_kernels
-        self._cpu_gradients = None if needs_autograd else CpuGradients(self.net)
-        self._forward: nn.Module = CpuTrainingNet(self.net) if use_cpu_kernels and needs_autograd else self.net
+        self._forward: nn.Module = CpuTrainingNet(self.net) if use_cpu_kernels else self.net
         self._local_forward = self._forward  # a forward pass that does not involve the other ranks
         self._distributed = distributed
         # On GPUs, the ranks must agree on the number of micro-batches before the first step.
@@ -116,10 +112,7 @@ class Trainer:
         is_recordable = supports_graphs(self._weights[0]) and not (distributed or fp16)
         self._graph = StepGraph(self._weights[0].device) if is_recordable else None
         groups = parameter_groups(self.net, settings.weight_decay)
-        optimiser_class = Muon if needs_autograd else CpuMuon
-        self._optimiser = optimiser_class(
-            groups, recordable=is_recordable, lr=settings.learning_rate, betas=ADAMW_BETAS
-        )
+        self._optimiser = Muon(groups, recordable=is_recordable, lr=settings.learning_rate, betas=ADAMW_BETAS)
 
     @property
     def device_name(self) -> str:
@@ -186,13 +179,6 @@ class Trainer:
 
     def _compute_gradients(self, inputs: NetInputs, targets: TrainingTargets, starts: IntArray | None = None) -> Losses:
         """Compute the gradients of a batch, in as many parts as the memory of the GPU needs."""
-        if self._cpu_gradients is not None:
-            return self._cpu_gradients.compute(
-                inputs,
-                targets,
-                ownership_weight=self.settings.ownership_weight,
-                score_weight=self.settings.score_weight,
-            )
         if self._must_sync_split:
             # Find the split in a local trial pass. In a real step, the other ranks would wait for a rank that runs out
             # of memory.

@@ -39,34 +39,18 @@ def matmul_tile(
         for index in (0, 2, 4):
             array = context.make_array(signature.args[index])(context, builder, arguments[index])
             pointers.append(builder.gep(array.data, [arguments[index + 1]]))
-        emit_tile(builder, pointers, arguments[6], [LONG(LANES), LONG(1), LONG(OUTPUTS)])
+        emit_tile(builder, pointers, arguments[6])
         return context.get_dummy_value()
 
     return types.void(out, tile, x, start, matrix, first, depth), generate
 
 
-@intrinsic  # type: ignore[untyped-decorator]
-def strided_matmul_tile(_typing: Value, out: Value, x: Value, matrix: Value, depth: Value, strides: Value) -> Value:
-    """Do what `matmul_tile` does, at the start of larger matrices. `strides` is a tuple as in `emit_tile`."""
-
-    def generate(context: Value, builder: Value, signature: Value, arguments: Value) -> Value:
-        pointers = [context.make_array(signature.args[i])(context, builder, arguments[i]).data for i in range(3)]
-        emit_tile(builder, pointers, arguments[3], cgutils.unpack_tuple(builder, arguments[4]))
-        return context.get_dummy_value()
-
-    return types.void(out, x, matrix, depth, strides), generate
-
-
-def emit_tile(builder: Value, pointers: list[Value], depth: Value, strides: list[Value]) -> None:
-    """Emit code that adds a product to a tile, given pointers to out, x and the matrix.
-
-    `strides` are the distances between the rows of out and x, between the matrix's outputs, and between its inputs.
-    """
+def emit_tile(builder: Value, pointers: list[Value], depth: Value) -> None:
+    """Emit code that adds a product to a tile, given pointers to out, x and the matrix."""
     out, x, matrix = pointers
-    row_stride, output_stride, input_stride = strides
 
     def row_pointer(array: Value, row: Value) -> Value:
-        return builder.bitcast(builder.gep(array, [builder.mul(row, row_stride)]), VECTOR.as_pointer())
+        return builder.bitcast(builder.gep(array, [builder.mul(row, LONG(LANES))]), VECTOR.as_pointer())
 
     multiply_add = cgutils.get_or_insert_function(
         builder.module, ir.FunctionType(VECTOR, [VECTOR] * 3), f"llvm.fmuladd.v{LANES}f32"
@@ -81,9 +65,9 @@ def emit_tile(builder: Value, pointers: list[Value], depth: Value, strides: list
     # For each input, broadcast one weight per output to all lanes, and accumulate its product with the input.
     with cgutils.for_range_slice(builder, LONG(0), depth, LONG(1), LONG) as (row, _):
         values = builder.load(row_pointer(x, row), align=4)
-        factors = builder.gep(matrix, [builder.mul(row, input_stride)])
+        factors = builder.gep(matrix, [builder.mul(row, LONG(OUTPUTS))])
         for output, total in enumerate(sums):
-            factor = builder.load(builder.gep(factors, [builder.mul(LONG(output), output_stride)]))
+            factor = builder.load(builder.gep(factors, [LONG(output)]))
             first_lane = builder.insert_element(UNDEFINED, factor, INT(0))
             factor = builder.shuffle_vector(first_lane, UNDEFINED, SPLAT_MASK)
             builder.store(builder.call(multiply_add, [factor, values, builder.load(total)]), total)

@@ -91,7 +91,7 @@ class FullNet(Net):
 def test_where_memory_is_short_parts_of_a_batch_have_its_gradients_and_losses(batches):
     whole, full = trainer_of(), trainer_of()
     full.net.__class__ = FullNet
-    full._cpu_gradients = None  # as on a GPU
+    full._forward = full.net  # as on a GPU
     for batch in batches:
         expected, found = whole._compute_gradients(*batch), full._compute_gradients(*batch)
         torch.testing.assert_close(found.total, expected.total)
