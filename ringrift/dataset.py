@@ -18,7 +18,7 @@ from ringrift_core.selfplay.samples import Samples
 from ringrift_core.selfplay.shard_errors import ShardError
 from ringrift_core.selfplay.shard_io import Shard
 from ringrift_core.selfplay.shard_manifest import MANIFEST_SUFFIX
-from ringrift_core.training.replay_window.manifest_scanner import ShardScanner, error_without_path
+from ringrift_core.training.replay_window.manifest_scanner import ShardScanner
 from ringrift_core.training.replay_window.shard_selector import newest_first_key
 from ringrift_core.training.replay_window.shard_validator import read_first_intact_copy
 
@@ -76,7 +76,7 @@ def _read_shards(folders: Sequence[Path], key: ConfigKey) -> Iterator[Shard]:
                 try:
                     yield read_first_intact_copy(entry.paths)
                 except ShardError as error:
-                    problems[entry.paths[-1]] = error_without_path(entry.paths[-1], error)
+                    problems[entry.paths[-1]] = error.problem
 
         # A shard whose manifest is gone has vanished; the others are damaged.
         damaged_paths = [path for path in problems if os.path.lexists(path.with_suffix(MANIFEST_SUFFIX))]

@@ -45,7 +45,7 @@ def hash_file_chunks(path: Path, chunk_bytes: int = CHUNK_BYTES) -> tuple[BlobRe
                 size += len(chunk)
                 chunk_digests.append(digest.hexdigest())
     except (FileNotFoundError, IsADirectoryError) as error:
-        raise StorageError(f"{path}: cannot be read: {error.strerror}") from error
+        raise StorageError(f"cannot be read: {error.strerror}", path=path) from error
     except OSError as error:
-        raise UnreadableError(f"{path}: cannot be read: {error.strerror}") from error
+        raise UnreadableError(f"cannot be read: {error.strerror}", path=path) from error
     return BlobRef(file_hash.hexdigest(), size, chunks_hash.hexdigest()), tuple(chunk_digests)

@@ -144,8 +144,8 @@ def translate_sqlite_errors(path: Path, name: str, damaged: str) -> Iterator[Non
     except sqlite3.OperationalError as error:
         code = getattr(error, "sqlite_errorname", None) or ""
         advice = next((text for prefix, text in ADVICE.items() if code.startswith(prefix)), damaged)
-        raise StorageError(f"{path}: {error}; {advice}") from error
+        raise StorageError(f"{error}; {advice}", path=path) from error
     except sqlite3.DatabaseError as error:
-        raise StorageError(f"{path}: damaged, or not a valid {name} ({error}); {damaged}") from error
+        raise StorageError(f"damaged, or not a valid {name} ({error}); {damaged}", path=path) from error
     except OSError as error:
-        raise StorageError(f"{path}: {error.strerror}; check the disk and the folder") from error
+        raise StorageError(f"{error.strerror}; check the disk and the folder", path=path) from error

@@ -132,11 +132,11 @@ def copy_atomic(source: Path, path: Path) -> bool:
         temporary.replace(path)
     except FileNotFoundError:
         if exists(source):
-            raise StorageError(f"{path}: the parent folder no longer exists") from None
+            raise StorageError("the parent folder no longer exists", path=path) from None
         return False
     except OSError as error:
         if error.filename == str(source):
-            raise UnreadableError(f"{source}: cannot be read: {error.strerror}") from error
+            raise UnreadableError(f"cannot be read: {error.strerror}", path=source) from error
         raise _build_write_error(path, error) from error
     finally:
         with suppress(OSError):
@@ -168,7 +168,7 @@ def stat_if_exists(path: Path) -> os.stat_result | None:
     except FileNotFoundError, NotADirectoryError:
         return None
     except OSError as error:
-        raise UnreadableError(f"{path}: cannot be read: {error.strerror}") from error
+        raise UnreadableError(f"cannot be read: {error.strerror}", path=path) from error
 
 
 def exists(path: Path) -> bool:
@@ -189,10 +189,10 @@ def list_folder(folder: Path) -> list[Path]:
     except FileNotFoundError:
         for path in (folder, *folder.parents):
             if path.is_symlink() and not exists(path):
-                raise UnreadableError(f"{path}: its target {path.readlink()} is missing; mount its drive") from None
+                raise UnreadableError(f"its target {path.readlink()} is missing; mount its drive", path=path) from None
         return []
     except OSError as error:
-        raise UnreadableError(f"{folder}: cannot be listed: {error.strerror}") from error
+        raise UnreadableError(f"cannot be listed: {error.strerror}", path=folder) from error
 
 
 def walk_files(folder: Path) -> list[Path]:
@@ -203,7 +203,7 @@ def walk_files(folder: Path) -> list[Path]:
 
     def raise_unless_missing(error: OSError) -> None:
         if not isinstance(error, FileNotFoundError | NotADirectoryError):
-            raise UnreadableError(f"{error.filename}: cannot be listed: {error.strerror}") from error
+            raise UnreadableError(f"cannot be listed: {error.strerror}", path=error.filename) from error
 
     levels = os.walk(folder, onerror=raise_unless_missing)
     return sorted(Path(parent, name) for parent, _, names in levels for name in names)
@@ -218,14 +218,14 @@ def read_bounded(path: Path, size_max: int) -> bytes:
             if len(content) > size:  # a pipe, or a file that is growing
                 content += file.read(size_max - size)
     except FileNotFoundError:
-        raise StorageError(f"{path}: this file does not exist") from None
+        raise StorageError("this file does not exist", path=path) from None
     except OSError as error:
-        raise UnreadableError(f"{path}: cannot be read: {error.strerror}") from error
+        raise UnreadableError(f"cannot be read: {error.strerror}", path=path) from error
     if max(size, len(content)) > size_max:
-        raise StorageError(f"{path}: exceeds the limit of {size_max} bytes for this file type")
+        raise StorageError(f"exceeds the limit of {size_max} bytes for this file type", path=path)
     return content
 
 
 def _build_write_error(path: Path, error: OSError) -> StorageError:
     advice = ADVICE.get(error.errno or 0, "check the disk")
-    return StorageError(f"{path}: cannot be written ({error.strerror}); {advice}")
+    return StorageError(f"cannot be written ({error.strerror}); {advice}", path=path)

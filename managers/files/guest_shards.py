@@ -109,7 +109,7 @@ class GuestShardLog:
         try:
             content = self._path.read_text("ascii", "replace") if exists(self._path) else ""
         except OSError as error:
-            raise StorageError(f"{self._path}: cannot be read: {error.strerror}") from error
+            raise StorageError(f"cannot be read: {error.strerror}", path=self._path) from error
         for line in content.splitlines(keepends=True):
             self._apply_line(line)
         return content

@@ -88,7 +88,7 @@ def read_log_page(path: Path, first: int, *, is_over: bool) -> LogPage | None:
             first_segment.file.seek(first - first_segment.begin)
             content = first_segment.file.read(PAGE_BYTES)
     except OSError as error:
-        raise StorageError(f"{path}: cannot be read ({error.strerror})") from error
+        raise StorageError(f"cannot be read ({error.strerror})", path=path) from error
 
     ends_file = first + len(content) >= first_segment.end
     is_whole = ends_file and (is_over or first_segment is not latest)
@@ -109,7 +109,7 @@ def read_log_tail(path: Path, bytes_max: int, line_chars_max: int = LINE_CHARS_M
                 segment.file.seek(segment.end - segment.begin - size)
                 content = segment.file.read(size) + content
     except OSError as error:
-        raise StorageError(f"{path}: cannot be read ({error.strerror})") from error
+        raise StorageError(f"cannot be read ({error.strerror})", path=path) from error
 
     if len(content) > bytes_max:  # the first line is incomplete, and half a secret would not be masked
         content = content.partition(b"\n")[2] or content[-line_chars_max:].partition(b" ")[2]

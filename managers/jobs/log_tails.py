@@ -100,7 +100,7 @@ class LogTailStore:
         try:
             path.unlink(missing_ok=True)
         except OSError as error:
-            raise StorageError(f"{path}: cannot be deleted ({error.strerror})") from error
+            raise StorageError(f"cannot be deleted ({error.strerror})", path=path) from error
 
     def _list_keys(self) -> list[LogTailKey]:
         try:
@@ -108,7 +108,7 @@ class LogTailStore:
         except FileNotFoundError:
             return []
         except OSError as error:
-            raise StorageError(f"{self._folder}: cannot be read ({error.strerror})") from error
+            raise StorageError(f"cannot be read ({error.strerror})", path=self._folder) from error
         return [LogTailKey(name[0], int(name[1]), name[2]) for name in names if len(name) == 3 and name[1].isdecimal()]
 
     def _read(self, key: LogTailKey) -> LogTail | None:

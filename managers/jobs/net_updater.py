@@ -62,7 +62,7 @@ def repoint_symlink(link: Path, net: Path) -> None:
         staging.symlink_to(net.absolute())
         staging.replace(link)
     except OSError as error:
-        raise StorageError(f"{link}: cannot be linked to {net} ({error.strerror})") from error
+        raise StorageError(f"cannot be linked to {net} ({error.strerror})", path=link) from error
 
 
 class SelfplayNetUpdater:

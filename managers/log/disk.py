@@ -118,7 +118,7 @@ class DiskFolder:
             lock = os.open(self._folder / LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
         except OSError as error:
             raise StorageError(
-                f"{self._folder}: cannot be written ({error.strerror}); choose a folder that this user may write to"
+                f"cannot be written ({error.strerror}); choose a folder that this user may write to", path=self._folder
             ) from error
 
         try:
@@ -128,7 +128,7 @@ class DiskFolder:
             os.close(lock)
             if not holder:
                 raise StorageError(
-                    f"{self._folder}: cannot be locked ({error.strerror}); choose a folder on a local disk"
+                    f"cannot be locked ({error.strerror}); choose a folder on a local disk", path=self._folder
                 ) from error
             raise FolderInUseError(
                 f"{self._folder}: {holder} is using the log in this folder: stop it, or choose another folder"

@@ -89,7 +89,7 @@ class DurableLog:
         frame = log_format.encode_frame(segment.salt, segment.end, self._last + 1, bodies)
         if segment.end + len(frame) > log_format.LOG_BYTES_MAX:
             raise StorageError(
-                f"{self._files.where}: the log is full because no snapshot could be written; check the disk"
+                "the log is full because no snapshot could be written; check the disk", path=self._files.where
             )
 
         with self._as_storage_errors():
@@ -288,7 +288,7 @@ class DurableLog:
             self._awaits_space = False
             self._unusable_reason = ""
         if self._unusable_reason:
-            raise StorageError(f"{self._files.where}: {self._unusable_reason}")
+            raise StorageError(self._unusable_reason, path=self._files.where)
 
     def _close_and_unlock(self) -> None:
         if self._segment is not None:
@@ -309,4 +309,4 @@ class DurableLog:
             yield
         except OSError as error:
             advice = ADVICE.get(error.errno or 0, "check the disk")
-            raise StorageError(f"{self._files.where}: {error.strerror}; {advice}") from error
+            raise StorageError(f"{error.strerror}; {advice}", path=self._files.where) from error

@@ -33,6 +33,14 @@ FRAME_HEADER_BYTES = FRAME.size + CHECKSUM_BYTES
 REPAIR_HINT = "restore the folder from a backup, or move it aside to start without its contents"
 
 
+class DamagedLogError(StorageError):
+    """A log cannot be read. `damage` is the message without its advice."""
+
+    def __init__(self, damage: str) -> None:
+        super().__init__(f"{damage}; {REPAIR_HINT}")
+        self.damage = damage
+
+
 @dataclass(frozen=True, slots=True)
 class LogFrame:
     """Records that were appended together, and their offsets in the file."""
@@ -108,7 +116,7 @@ def decode_snapshot(content: bytes, number: int, name: str) -> bytes:
     start = HEADER_BYTES + SIZE.size
     state = content[start:]
     if len(content) < start or SIZE.unpack_from(content, HEADER_BYTES) != (len(state), _checksum(salt, state)):
-        raise StorageError(f"{name}: damaged; {REPAIR_HINT}")
+        raise DamagedLogError(f"{name}: damaged")
     return state
 
 
@@ -120,7 +128,7 @@ def decode_log(content: bytes, first: int, name: str) -> DecodedLogFile:
     offset = HEADER_BYTES
     while frame := _decode_frame(content, salt, offset):
         if frame.first != number:
-            raise StorageError(f"{name}: record {number} is missing, found record {frame.first} instead; {REPAIR_HINT}")
+            raise DamagedLogError(f"{name}: record {number} is missing, found record {frame.first} instead")
         frames.append(frame)
         number = frame.last_number + 1
         offset = frame.end
@@ -133,7 +141,7 @@ def _decode_header(content: bytes, magic: bytes, number: int, name: str) -> tupl
     fields = content[: HEADER.size]
     digest = content[HEADER.size : HEADER_BYTES]
     if len(content) < HEADER_BYTES or not content.startswith(magic) or digest != _checksum(b"", fields):
-        raise StorageError(f"{name}: damaged, or not a file of this log; {REPAIR_HINT}")
+        raise DamagedLogError(f"{name}: damaged, or not a file of this log")
     _, version, salt, stored_number = HEADER.unpack(fields)
     newest = VERSIONS[magic]
     if not 1 <= version <= newest:
@@ -142,9 +150,8 @@ def _decode_header(content: bytes, magic: bytes, number: int, name: str) -> tupl
             "that wrote it"
         )
     if stored_number != number:
-        raise StorageError(
-            f"{name} was written for record {stored_number} of the log, but its name gives another number; "
-            f"{REPAIR_HINT}"
+        raise DamagedLogError(
+            f"{name} was written for record {stored_number} of the log, but its name gives another number"
         )
     return bytes(salt), version
 

@@ -11,7 +11,7 @@ from itertools import pairwise
 
 from managers.log import log_format
 from managers.log.disk import LogFolderProtocol
-from managers.log.log_format import REPAIR_HINT
+from managers.log.log_format import DamagedLogError
 from ringrift_core.errors import StorageError
 
 LOG = "log"
@@ -70,8 +70,7 @@ def read_log_folder(files: LogFolderProtocol) -> LogFolderContent | None:
     number, snapshot, damaged = _read_newest_snapshot(files, snapshots)
     start = max((first for first in firsts if first <= number + 1), default=None)
     if start is None:
-        missing = "; ".join([f"{files.where}: no log file contains record {number + 1}", *damaged, REPAIR_HINT])
-        raise StorageError(missing)
+        raise DamagedLogError("; ".join([f"{files.where}: no log file contains record {number + 1}", *damaged]))
 
     records: list[bytes] = []
     chain = [first for first in firsts if first >= start]
@@ -80,9 +79,7 @@ def read_log_folder(files: LogFolderProtocol) -> LogFolderContent | None:
     tail = _read_segment(files, chain[-1], None)
     records += _records_after(number, tail)
     if (last := tail.content.last_number) < number:
-        raise StorageError(
-            f"{files.where}: the log ends at record {last}, before the snapshot at record {number}; {REPAIR_HINT}"
-        )
+        raise DamagedLogError(f"{files.where}: the log ends at record {last}, before the snapshot at record {number}")
     return LogFolderContent(number, snapshot, tuple(records), tuple(damaged), tuple(firsts), tail)
 
 
@@ -93,7 +90,7 @@ def _read_newest_snapshot(files: LogFolderProtocol, snapshots: list[int]) -> tup
         try:
             return number, read_snapshot(files, number), damaged
         except StorageError as error:
-            damaged.append(str(error).removesuffix(f"; {REPAIR_HINT}"))
+            damaged.append(error.damage if isinstance(error, DamagedLogError) else str(error))
     return 0, None, damaged
 
 
@@ -103,7 +100,7 @@ def _read_segment(files: LogFolderProtocol, first: int, successor: int | None) -
     content = _read_file(files, name, log_format.LOG_BYTES_MAX)
     log = log_format.decode_log(content, first, f"{files.where}/{name}")
     if log.frame_after_damage is not None or (successor is not None and log.last_number != successor - 1):
-        raise StorageError(f"{files.where}/{name}: damaged after record {log.last_number}; {REPAIR_HINT}")
+        raise DamagedLogError(f"{files.where}/{name}: damaged after record {log.last_number}")
     last_frame = content[log.frames[-1].start : log.frames[-1].end] if log.frames else b""
     return LastSegment(log, last_frame, len(content))
 
@@ -116,7 +113,7 @@ def _read_file(files: LogFolderProtocol, name: str, size_max: int) -> bytes:
     try:
         content = files.read(name, size_max)
     except OSError as error:
-        raise StorageError(f"{files.where}/{name}: cannot be read ({error.strerror}); {REPAIR_HINT}") from error
+        raise DamagedLogError(f"{files.where}/{name}: cannot be read ({error.strerror})") from error
     if len(content) > size_max:
-        raise StorageError(f"{files.where}/{name}: larger than the maximum of {size_max} bytes; {REPAIR_HINT}")
+        raise DamagedLogError(f"{files.where}/{name}: larger than the maximum of {size_max} bytes")
     return content

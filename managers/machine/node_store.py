@@ -200,7 +200,7 @@ class NodeStore:
             return {name: json.loads(value) for name, value in self._query("SELECT name, value FROM node_meta")}
         except (ValueError, TypeError) as error:
             raise StorageError(
-                f"{self.path}: damaged: a stored value is not valid JSON ({error}); {DAMAGED}"
+                f"damaged: a stored value is not valid JSON ({error}); {DAMAGED}", path=self.path
             ) from error
 
     def read_highest_epoch(self) -> int:

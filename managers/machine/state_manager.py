@@ -127,4 +127,4 @@ class StateManager:
         try:
             return await asyncio.wait_for(asyncio.wrap_future(call), timeout_s)
         except TimeoutError:
-            raise StorageError(f"{self._store.path}: no response within {timeout_s:g} s; check the disk") from None
+            raise StorageError(f"no response within {timeout_s:g} s; check the disk", path=self._store.path) from None

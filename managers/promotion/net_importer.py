@@ -170,7 +170,7 @@ class NetImporter:
             return self._folder.net(missing_digest), missing_digest
         path = resolve_model_path(self._folder, model_path, key)
         if (sha256 := file_sha256(path)) is None:
-            raise StorageError(f"{path}: this file does not exist")
+            raise StorageError("this file does not exist", path=path)
         return path, sha256
 
     def _register_file(self, model_path: str, key: ConfigKey) -> AdmittedNet:
@@ -179,7 +179,7 @@ class NetImporter:
         is_download = path.parent == self._folder.incoming_nets.resolve()
         if needs_conversion(path):
             if is_download:
-                raise StorageError(f"{path}: nodes exchange only standard checkpoints")
+                raise StorageError("nodes exchange only standard checkpoints", path=path)
             path = self._folder.net(self._convert_checkpoint(path, key))
 
         # A net that is already verified needs no child process.
@@ -214,9 +214,9 @@ class NetImporter:
         try:
             child = run_child([*self._command, *arguments], READ_S, is_worker=True)
         except TimeoutError:
-            raise StorageError(f"{path}: reading it took more than {READ_S:g} s; try again") from None
+            raise StorageError(f"reading it took more than {READ_S:g} s; try again", path=path) from None
         except OSError as error:
-            raise StorageError(f"{path}: cannot start a process to read it: {error.strerror}") from error
+            raise StorageError(f"cannot start a process to read it: {error.strerror}", path=path) from error
 
         if child.returncode != 0:
             lines = child.stderr.strip().splitlines() or [f"the reader process exited with code {child.returncode}"]
@@ -224,7 +224,7 @@ class NetImporter:
         try:
             return AdmittedNet.model_validate_json(child.stdout)
         except ValidationError:
-            raise StorageError(f"{path}: cannot be read: the reader process returned an invalid result") from None
+            raise StorageError("cannot be read: the reader process returned an invalid result", path=path) from None
 
 
 def model_path_for_digest(sha256: str) -> str:
@@ -266,7 +266,7 @@ def resolve_model_path(folder: NodeFolder, model_path: str, key: ConfigKey | Non
     if models not in path.parents:
         raise InvalidArgumentError(f"{model_path!r} is not inside {folder.models}; copy the net there")
     if status is None or not path.is_file():
-        raise StorageError(f"{path}: this file does not exist")
+        raise StorageError("this file does not exist", path=path)
     if status.st_size > SIZE_MAX:
         raise InvalidArgumentError(f"{path}: exceeds the limit of {SIZE_MAX} bytes for a net")
     return path

@@ -30,9 +30,9 @@ def read_private_file(path: Path, size_max: int) -> bytes:
     try:
         handle = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
     except FileNotFoundError:
-        raise StorageError(f"{path}: this file does not exist") from None
+        raise StorageError("this file does not exist", path=path) from None
     except OSError as error:
-        raise StorageError(f"{path}: cannot be read: {error.strerror}") from error
+        raise StorageError(f"cannot be read: {error.strerror}", path=path) from error
 
     try:
         status = os.fstat(handle)
@@ -41,16 +41,16 @@ def read_private_file(path: Path, size_max: int) -> bytes:
         if status.st_uid not in {os.getuid(), 0}:
             raise StorageError(f"{path} belongs to another user; create your own")
         if is_exposed_to_others(handle):
-            raise StorageError(f"{path}: readable by other users: {EXPOSED_ADVICE}")
+            raise StorageError(f"readable by other users: {EXPOSED_ADVICE}", path=path)
         with os.fdopen(handle, "rb", closefd=False) as file:
             content = file.read(size_max + 1)
     except OSError as error:
-        raise StorageError(f"{path}: cannot be read: {error.strerror}") from error
+        raise StorageError(f"cannot be read: {error.strerror}", path=path) from error
     finally:
         os.close(handle)
 
     if len(content) > size_max:
-        raise StorageError(f"{path}: exceeds the {size_max}-byte limit for this type of file")
+        raise StorageError(f"exceeds the {size_max}-byte limit for this type of file", path=path)
     return content
 
 
@@ -107,7 +107,7 @@ def create_private_file(path: Path, content: bytes) -> bool:
                 temporary.unlink(missing_ok=True)
     except OSError as error:
         advice = ADVICE.get(error.errno or 0, "choose a folder on a local disk")
-        raise StorageError(f"{path}: cannot be written ({error.strerror}); {advice}") from error
+        raise StorageError(f"cannot be written ({error.strerror}); {advice}", path=path) from error
     fsync_folder(path.parent)
     return True
 
@@ -126,7 +126,7 @@ def make_private_folder(folder: Path) -> None:
         status = folder.stat()
     except OSError as error:
         advice = ADVICE.get(error.errno or 0, "check the disk")
-        raise StorageError(f"{folder}: cannot be created ({error.strerror}); {advice}") from error
+        raise StorageError(f"cannot be created ({error.strerror}); {advice}", path=folder) from error
 
     if not stat.S_ISDIR(status.st_mode):
         raise StorageError(f"{folder} is a file, not a folder; move it aside")
@@ -137,7 +137,7 @@ def make_private_folder(folder: Path) -> None:
     if status.st_uid != os.getuid():
         raise StorageError(f"{folder} belongs to another user; choose another folder")
     if stat.S_IMODE(status.st_mode) & OTHERS:
-        raise StorageError(f"{folder}: other users can access it; run chmod 700 on it")
+        raise StorageError("other users can access it; run chmod 700 on it", path=folder)
 
 
 def explain_no_private_files(folder: Path) -> str:

@@ -78,9 +78,9 @@ class DataFile:
             case "net" | "shard":
                 expected = self.path.stem if self.kind == "net" else read_manifest(self.path).blob.sha256
                 if (digest := file_sha256(self.path)) is None:
-                    raise StorageError(f"{self.path}: this file does not exist")
+                    raise StorageError("this file does not exist", path=self.path)
                 if digest != expected:
-                    raise StorageError(f"{self.path}: damaged: its content does not match the digest in its name")
+                    raise StorageError("damaged: its content does not match the digest in its name", path=self.path)
 
 
 def list_files(folder: NodeFolder) -> Iterator[DataFile]:

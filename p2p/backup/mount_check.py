@@ -58,4 +58,4 @@ def _read_mount_points(folder: NodeFolder) -> tuple[Path, ...]:
     try:
         return KnownMountPoints.model_validate_json(read_bounded(path, BYTES_MAX)).mount_points if exists(path) else ()
     except ValidationError:
-        raise StorageError(f"{path}: damaged, or written by a newer version; delete it") from None
+        raise StorageError("damaged, or written by a newer version; delete it", path=path) from None

@@ -66,9 +66,9 @@ def read_records(backup: Path) -> BackupRecords | None:
         stored = _RecordsFile.model_validate_json(read_bounded(path, BYTES_MAX))
         records = BackupRecords.model_validate_json(json.dumps(stored.records), extra="ignore")
     except ValidationError:
-        raise StorageError(f"{path}: damaged, or written by a newer version") from None
+        raise StorageError("damaged, or written by a newer version", path=path) from None
     if stored.sha256 != _checksum(stored.records):
-        raise StorageError(f"{path}: damaged: it has changed since it was backed up")
+        raise StorageError("damaged: it has changed since it was backed up", path=path)
     return records
 
 

@@ -93,7 +93,7 @@ def read_verified_contents(backup: Path) -> BackupContents:
         inventory = None
         problems.append(str(error))
     if inventory and inventory.at == header.at and inventory.state_sha256 != hashlib.sha256(snapshot).hexdigest():
-        raise StorageError(f"{backup / STATE}: damaged: it has changed since it was backed up; use another backup")
+        raise StorageError("damaged: it has changed since it was backed up; use another backup", path=backup / STATE)
     state = _load_state(backup, snapshot)
 
     # Check each file. The inventory entries that are left over belong to missing files.
@@ -131,13 +131,13 @@ def _load_state(backup: Path, snapshot: bytes) -> ClusterState:
     try:
         return StateMachine().load(snapshot)
     except StorageError as error:
-        raise StorageError(f"{backup / STATE}: {error}") from error
+        raise StorageError(str(error), path=backup / STATE) from error
 
 
 def _require_records(root: Path, inventory: BackupInventory | None) -> BackupRecords:
     records = read_records(root)
     if records is None and inventory is not None and inventory.has_records:
-        raise StorageError(f"{root / RECORDS}: missing")
+        raise StorageError("missing", path=root / RECORDS)
     return records or BackupRecords()
 
 
@@ -147,7 +147,7 @@ def read_inventory(backup: Path) -> BackupInventory | None:
     try:
         return BackupInventory.model_validate_json(read_bounded(path, FILE_BYTES_MAX)) if exists(path) else None
     except ValidationError:
-        raise StorageError(f"{path}: damaged, or written by a newer version") from None
+        raise StorageError("damaged, or written by a newer version", path=path) from None
 
 
 def _find_files_root(backup: Path) -> Path:

@@ -85,7 +85,7 @@ class NetClient:
                     with suppress(RingriftError):  # the node deletes idle uploads by itself
                         self._request("DELETE", route, UploadStatus)
         except OSError as error:
-            raise StorageError(f"{path}: cannot be read: {error.strerror}") from error
+            raise StorageError(f"cannot be read: {error.strerror}", path=path) from error
 
     def _send_chunks(self, route: str, file: BinaryIO, offset: int, size_bytes: int) -> None:
         """Send a file from `offset` on.

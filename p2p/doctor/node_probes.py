@@ -190,7 +190,7 @@ def _probe_token(name: str, path: Path | None, data_dir: Path, environment: Mapp
     except OSError as error:
         return facts.model_copy(update={"trouble": f"cannot be read ({error.strerror})"})
     except StorageError as error:
-        return facts.model_copy(update={"trouble": str(error).removeprefix(f"{path}: ")})
+        return facts.model_copy(update={"trouble": error.problem})
     return facts.model_copy(update={"chars": chars, "readable_by_others": exposed})
 
 

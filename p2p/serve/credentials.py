@@ -1,7 +1,7 @@
 """ServeCredentials: the certificate and tokens of a server, kept up to date with their files."""
 
-import ssl
 from collections.abc import Iterator, Mapping
+from functools import partial
 from pathlib import Path
 
 from managers.runtime.condition import Condition
@@ -12,7 +12,6 @@ from p2p.serve.admission import CallerTokens, ServeRequestGuard
 from p2p.serve.options import ServeOptions
 from p2p.transport.tls.certificate_reloading import ReloadingTlsContexts
 from p2p.transport.tls.contexts import create_server_context
-from ringrift_core.config.environment import ConfigError
 
 
 class ServeCredentials:
@@ -25,7 +24,8 @@ class ServeCredentials:
         self.reloader = SecretReloader()
         self.credentials = Credentials()  # for the followed cluster
         uses_tls = options.tls is not None or any(url.scheme == "https" for url in options.node_urls)
-        tls_contexts = ReloadingTlsContexts(self.reloader, options.tls, _load_server_tls) if uses_tls else None
+        load_server_tls = partial(create_server_context, prefix="--tls-")
+        tls_contexts = ReloadingTlsContexts(self.reloader, options.tls, load_server_tls) if uses_tls else None
         self._files = tls_contexts
         self.tls = tls_contexts.server if tls_contexts and options.tls else None
         self.trust = tls_contexts.client if tls_contexts else None
@@ -54,10 +54,3 @@ class ServeCredentials:
         yield from ignored_file_conditions(self.credentials)
         if self._files is not None:
             yield from check_certificate_expiry(self._files.chain, now)
-
-
-def _load_server_tls(cert: Path, key: Path) -> ssl.SSLContext:
-    try:
-        return create_server_context(cert, key)
-    except ConfigError as error:
-        raise ConfigError(str(error).replace("node.tls_", "--tls-")) from error

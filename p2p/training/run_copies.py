@@ -89,7 +89,7 @@ class RunCopyStore:
                 sha256 = hashlib.file_digest(file, "sha256").hexdigest()
             move_atomic(staged, self.path(sha256))
         except OSError as error:
-            raise StorageError(f"{staged}: cannot be read ({error.strerror})") from error
+            raise StorageError(f"cannot be read ({error.strerror})", path=staged) from error
         finally:
             staged.unlink(missing_ok=True)
         self.delete_other_copies(header.job, sha256)

@@ -91,11 +91,11 @@ def ensure_private_folder(folder: Path) -> None:
             remove_group_access(folder, folder)
         status = folder.lstat()
     except OSError as error:
-        raise StorageError(f"{folder}: cannot be created ({error.strerror})") from error
+        raise StorageError(f"cannot be created ({error.strerror})", path=folder) from error
     if not stat.S_ISDIR(status.st_mode) or status.st_uid != os.getuid():
         raise StorageError(f"{folder} is not a folder owned by this user; remove it")
     if stat.S_IMODE(status.st_mode) & 0o077:
-        raise StorageError(f"{folder}: other users can access it; run chmod 700 on it")
+        raise StorageError("other users can access it; run chmod 700 on it", path=folder)
 
 
 def write_socket_record(data_dir: Path, socket: Path) -> None:

@@ -38,7 +38,7 @@ def handle_request(request: ShardCheckRequest) -> ShardCheckResponse:
         if verdict.is_unreadable:
             return ShardCheckResponse(problem=verdict.reason, is_unreadable=True)
         if verdict.fault is not None or verdict.manifest is None:
-            return ShardCheckResponse(problem=verdict.reason.removeprefix(f"{request.shard}: "), is_false=True)
+            return ShardCheckResponse(problem=verdict.problem, is_false=True)
 
         counts = verdict.manifest.counts
         header = verdict.manifest.header

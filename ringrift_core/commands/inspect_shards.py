@@ -111,9 +111,9 @@ def _check_shard_or_folder(path: Path, now_s: float) -> shard_check.FolderCheckR
     if path.is_dir():
         return shard_check.check_folder(path, now_s)
     if path.suffix not in {".npz", ".json"} or not path.exists():
-        raise StorageError(f"{path}: no such folder or shard (.npz or .json) exists")
+        raise StorageError("no such folder or shard (.npz or .json) exists", path=path)
     if is_original_samples(path.with_suffix(".npz")):
-        raise StorageError(f"{path}: this is a training file of the original AI service, which RingRift cannot use")
+        raise StorageError("this is a training file of the original AI service, which RingRift cannot use", path=path)
     return shard_check.FolderCheckResult((shard_check.check_shard(path),), ())
 
 
@@ -167,7 +167,7 @@ def show_shard(path: Path, number: int | None, write: Write, *, as_json: bool) -
         write(json.dumps(_manifest_to_dict(shard.manifest), indent=None if as_json else 1))
         return
     if not 0 <= number < len(shard):
-        raise StorageError(f"{path}: no such game; the shard has {len(shard)} games, numbered 0 to {len(shard) - 1}")
+        raise StorageError(f"no such game; the shard has {len(shard)} games, numbered 0 to {len(shard) - 1}", path=path)
 
     game, forced_plies, choices = _replay_decisions(shard, number)
     assert game.outcome is not None

@@ -49,7 +49,7 @@ def parse_position_target(target: str) -> tuple[Path, str | None, int | None]:
             ply = _parse_ply_number(rest[1]) if len(rest) > 1 else None
             game_id = rest[0] if rest else ""
             return path, game_id or None, ply
-    raise StorageError(f"{target}: this file does not exist (use FILE, FILE:GAME or FILE:GAME:PLY)")
+    raise StorageError("this file does not exist (use FILE, FILE:GAME or FILE:GAME:PLY)", path=target)
 
 
 def _parse_ply_number(text: str) -> int:
@@ -96,5 +96,5 @@ def load_match_game(path: Path, game: str) -> GameRecord:
         for decision in match.games[int(game)].decisions:
             replay.decide(decision)
     except RulesError as error:
-        raise StorageError(f"{path}: cannot replay game {game}: {error}") from None
+        raise StorageError(f"cannot replay game {game}: {error}", path=path) from None
     return replay.to_json(game)

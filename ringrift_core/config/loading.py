@@ -294,11 +294,12 @@ def _describe_error(detail: ErrorDetails, entries: Mapping[str, ConfigEntry]) ->
     path, field = _error_setting_path(detail)
     if path in catalog.all_sections():
         sources = dict.fromkeys(entry.source for name, entry in entries.items() if name.startswith(f"{path}."))
-        return f"{', '.join(sources)}: {path}: {reason}"
+        return _name_source(", ".join(sources), f"{path}: {reason}")
     if path not in entries:  # an invalid default: the name of the current folder is not UTF-8
         return f"{path}: {reason}"
+    source = entries[path].source
     if field:
-        return f"{entries[path].source}: {path}, entry {int(field[0]) + 1}: {format_for_message(field[1])}: {reason}"
+        return _name_source(source, f"{path}, entry {int(field[0]) + 1}: {format_for_message(field[1])}: {reason}")
 
     value = entries[path].value
     if path.startswith("notify."):  # the URLs are secrets
@@ -308,4 +309,8 @@ def _describe_error(detail: ErrorDetails, entries: Mapping[str, ConfigEntry]) ->
     else:
         text = format_for_message(list(value) if isinstance(value, tuple) else value)
     advice = validator_message or f"use {all_settings()[path].allowed}"
-    return f"{entries[path].source}: {path} is {text}; {advice}"
+    return _name_source(source, f"{path} is {text}; {advice}")
+
+
+def _name_source(source: str, problem: str) -> str:
+    return f"{source}: {problem}" if source else problem

@@ -15,8 +15,6 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.config.section_base import SettingsSection
 from ringrift_core.config.settings_catalog import all_settings, unknown_setting_error
 
-CLUSTER_SOURCE = "cluster settings"
-
 
 class SettingScope(StrEnum):
     """Where a setting applies."""
@@ -127,7 +125,7 @@ def _find_validation_error(values: Mapping[str, object]) -> str | None:
     try:
         validate_cluster_values(values)
     except ConfigError as error:
-        return str(error).removeprefix(f"{CLUSTER_SOURCE}: ")
+        return str(error)
     return None
 
 
@@ -141,7 +139,7 @@ def validate_cluster_values(values: Mapping[str, object]) -> Settings:
             raise ConfigError(f"{key} is a per-node setting; set it in that node's file or flags, and restart the node")
     # The default data folder is the current one, which need not be valid here
     plain_values = {"node.data_dir": "/", **{key: _lists_to_tuples(value) for key, value in values.items()}}
-    return build_settings({key: ConfigEntry(value, CLUSTER_SOURCE) for key, value in plain_values.items()})
+    return build_settings({key: ConfigEntry(value, source="") for key, value in plain_values.items()})
 
 
 def _merge_by_scope[SectionT: SettingsSection](local: SectionT, cluster: SectionT, prefix: str) -> SectionT:

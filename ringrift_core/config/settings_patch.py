@@ -56,8 +56,7 @@ def validate_patch(current: Values, patch: SettingsPatch) -> SettingsPatch:
     try:
         normalized = cluster_values(scopes.validate_cluster_values({**remaining, **patch.values}))
     except ConfigError as error:
-        lines = (line.removeprefix(f"{scopes.CLUSTER_SOURCE}: ") for line in str(error).split("\n"))
-        raise ConfigError(". ".join(lines)) from None
+        raise ConfigError(". ".join(str(error).splitlines())) from None
     return SettingsPatch({key: normalized[key] for key in patch.values}, patch.unset)
 
 

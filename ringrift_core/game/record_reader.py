@@ -52,11 +52,11 @@ def read_records(path: Path) -> Iterator[tuple[int, GameRecord]]:
                     rest = line + lines.read(WHOLE_BYTES_MAX + 1 - len(line))
                     yield from _parse_multiline_records(path, line_number, rest)
     except FileNotFoundError:
-        raise StorageError(f"{path}: this file does not exist") from None
+        raise StorageError("this file does not exist", path=path) from None
     except (gzip.BadGzipFile, EOFError, zlib.error) as error:
-        raise StorageError(f"{path}: damaged after line {line_number}: {error}") from error
+        raise StorageError(f"damaged after line {line_number}: {error}", path=path) from error
     except OSError as error:
-        raise UnreadableError(f"{path}: cannot be read: {error.strerror}") from error
+        raise UnreadableError(f"cannot be read: {error.strerror}", path=path) from error
 
 
 def _bounded_lines(file: BufferedIOBase) -> Iterator[bytes]:
@@ -95,7 +95,7 @@ def _parse_multiline_records(path: Path, first: int, content: bytes) -> Iterator
         location = f"column {error.colno}, {excerpt!r}" if excerpt else "its end"
         raise StorageError(f"{path}:{first + error.lineno - 1}: not valid JSON: {error.msg}, at {location}") from None
     except _DuplicateKeyError as error:
-        raise StorageError(f"{path}: from line {first} on, a game has the key {error} twice; remove one") from None
+        raise StorageError(f"from line {first} on, a game has the key {error} twice; remove one", path=path) from None
     except ValueError as error:
         raise StorageError(str(error)) from None
 

@@ -329,7 +329,7 @@ def read_spec(path: Path) -> AnySpec:
     try:
         return _parse_spec(decode_text(read_bounded(path, SPEC_BYTES_MAX), str(path)))
     except ValidationError as error:
-        raise StorageError(f"{path}: {format_validation_error(error)}") from None
+        raise StorageError(format_validation_error(error), path=path) from None
     except ValueError as error:
         raise StorageError(str(error)) from None
 

@@ -150,7 +150,7 @@ class TrainingSession:
         self.trainer = Trainer(self._net, TrainerSettings(steps=self._steps), self._device)
         self._load_state()
         if self.trainer.step_number > self._steps or not self.trainer.has_finite_weights():
-            raise StorageError(f"{self._spec.out / run_folder.STATE_FILE}: not a resumable training state")
+            raise StorageError("not a resumable training state", path=self._spec.out / run_folder.STATE_FILE)
 
     def _tune_precision_threads(self) -> TunedSettings:
         """Find the fastest precision and number of threads on this machine.
@@ -356,8 +356,9 @@ class TrainingSession:
         window = read_window(path)
         if window.config_key != str(self._key) or window.rules_digest != Game.RULES_DIGEST:
             raise StorageError(
-                f"{path}: this run's training data is for a different game or different rules (its game is "
-                f"{window.config_key}); choose another folder"
+                f"this run's training data is for a different game or different rules (its game is "
+                f"{window.config_key}); choose another folder",
+                path=path,
             )
         self.report(
             "window",
@@ -423,8 +424,9 @@ class TrainingSession:
         stored = read_bounded(path, run_folder.RUN_BYTES_MAX)
         if run_folder.parse_immutable_settings(stored) != run_folder.parse_immutable_settings(content):
             raise StorageError(
-                f"{path}: the run in this folder has different settings, a different parent or a different data "
-                "window; continue with the command that started it, or choose another folder"
+                "the run in this folder has different settings, a different parent or a different data "
+                "window; continue with the command that started it, or choose another folder",
+                path=path,
             )
         if self._rank.is_main:
             remove_temporary_files(path.parent)

@@ -22,7 +22,7 @@ def require_finite_outputs(path: Path, net: Net) -> None:
         outputs = net(_build_probe_inputs(Board.of(net.key.board_type), net.stem.last.long()))
     if not all(bool((output.abs() < OUTPUT_MAX).all()) for output in (outputs.logits, outputs.win)):
         raise StorageError(
-            f"{path}: the net is broken: its outputs overflow or are not finite (NaN or infinite); use another net"
+            "the net is broken: its outputs overflow or are not finite (NaN or infinite); use another net", path=path
         )
 
 

@@ -394,7 +394,7 @@ def _mtime(path: Path) -> float:
     try:
         return path.stat().st_mtime
     except OSError as error:
-        raise StorageError(f"{path}: cannot be read: {error.strerror}") from error
+        raise StorageError(f"cannot be read: {error.strerror}", path=path) from error
 
 
 def _scan_folder(

@@ -95,4 +95,4 @@ def _delete_file(path: Path) -> None:
     try:
         path.unlink()
     except OSError as error:
-        raise StorageError(f"{path}: cannot be deleted ({error.strerror})") from error
+        raise StorageError(f"cannot be deleted ({error.strerror})", path=path) from error

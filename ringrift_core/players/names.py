@@ -92,7 +92,7 @@ def require_net_file(path: Path) -> Path:
         path.stat()
     except FileNotFoundError:
         advice = f"check the path, or use {EXPERT} for the net that comes with RingRift"
-        raise StorageError(f"{path}: this file does not exist; {advice}") from None
+        raise StorageError(f"this file does not exist; {advice}", path=path) from None
     except OSError, ValueError:
         pass  # whoever reads the file reports this
     return path

@@ -101,13 +101,13 @@ def read_game(path: Path) -> GameFile:
         decompressor = zlib.decompressobj(wbits=31)  # the gzip format
         content = decompressor.decompress(read_bounded(path, PACKED_BYTES_MAX), UNPACKED_BYTES_MAX)
         if not decompressor.eof:
-            raise StorageError(f"{path}: damaged or too large")
+            raise StorageError("damaged or too large", path=path)
         game = GameFile.model_validate_json(content)
     except (zlib.error, ValidationError) as error:
-        raise StorageError(f"{path}: not a recorded game: {str(error).splitlines()[0]}") from None
+        raise StorageError(f"not a recorded game: {str(error).splitlines()[0]}", path=path) from None
     if game.rules_digest != RULES_DIGEST:
         raise StorageError(
-            f"{path}: played under rules {game.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}"
+            f"played under rules {game.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}", path=path
         )
     return game
 

@@ -79,19 +79,20 @@ def read_record[ResultT: ResultFileBase](path: Path, kind: type[ResultT], what: 
         first_error = error.errors()[0]
         location = ".".join(map(str, first_error["loc"]))
         detail = f"{location}: {first_error['msg']}" if location else first_error["msg"]
-        raise StorageError(f"{path}: not a valid {what}: {replace_unprintable(detail)}") from None
+        raise StorageError(f"not a valid {what}: {replace_unprintable(detail)}", path=path) from None
     except ValueError as error:
         raise StorageError(str(error)) from None
 
     stem = path.stem if is_unchanged else record_stem(record)
     if stem != path.stem:
         raise StorageError(
-            f"{path}: damaged or renamed: its content requires the name {stem}.json; copy the original again "
-            "without renaming it"
+            f"damaged or renamed: its content requires the name {stem}.json; copy the original again "
+            "without renaming it",
+            path=path,
         )
     if record.rules_digest != RULES_DIGEST:
         raise StorageError(
-            f"{path}: played under rules {record.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}"
+            f"played under rules {record.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}", path=path
         )
     return record
 

@@ -61,8 +61,9 @@ class ModelFiles:
         content = read_bounded(self.blob_path(sha256), SIZE_MAX)
         if hashlib.sha256(content).hexdigest() != sha256:
             raise StorageError(
-                f"{self.blob_path(sha256)}: damaged: its content does not match the digest in its name; delete it and "
-                "register the net again from another copy"
+                "damaged: its content does not match the digest in its name; delete it and "
+                "register the net again from another copy",
+                path=self.blob_path(sha256),
             )
         return content
 
@@ -147,7 +148,7 @@ def file_sha256(path: Path) -> str | None:
     except FileNotFoundError:
         return None
     except OSError as error:
-        raise StorageError(f"{path}: cannot be read: {error.strerror}") from error
+        raise StorageError(f"cannot be read: {error.strerror}", path=path) from error
 
 
 def write_verified(path: Path, content: bytes, before: Callable[[], None] = lambda: None) -> None:
@@ -169,7 +170,7 @@ def write_verified(path: Path, content: bytes, before: Callable[[], None] = lamb
         with suppress(OSError):
             staged.unlink(missing_ok=True)
     if not is_intact:
-        raise StorageError(f"{path}: the data read back differs from the data written; check the disk and the memory")
+        raise StorageError("the data read back differs from the data written; check the disk and the memory", path=path)
     fsync_folder(path.parent)
 
 

@@ -438,9 +438,9 @@ def _load_and_verify(path: Path, sha256: str, key: ConfigKey | None) -> Checkpoi
 
     checkpoint = load_checkpoint(path, key)
     if checkpoint.sha256 != sha256:
-        raise StorageError(f"{path}: changed while being read: register it once it is fully written")
+        raise StorageError("changed while being read: register it once it is fully written", path=path)
     if not checkpoint.is_standard:
-        raise StorageError(f"{path}: not a standard checkpoint; convert it with `ringrift net new --from`")
+        raise StorageError("not a standard checkpoint; convert it with `ringrift net new --from`", path=path)
     require_finite_outputs(path, checkpoint.net)
     return CheckpointDescription(
         checkpoint.net.key, checkpoint.net.arch.name, checkpoint.head, checkpoint.net.arch.version

@@ -72,10 +72,10 @@ def read_history(path: Path) -> tuple[RollbackEvent, ...]:
         first_error = error.errors()[0]
         location = ".".join(map(str, first_error["loc"]))
         raise StorageError(
-            f"{path}: not a valid rollback history: {location}: {first_error['msg']}; delete it to have it rebuilt"
+            f"not a valid rollback history: {location}: {first_error['msg']}; delete it to have it rebuilt", path=path
         ) from None
     if any(newer.timestamp < older.timestamp for newer, older in pairwise(events)):
         raise StorageError(
-            f"{path}: invalid rollback history: not sorted newest first; delete it to have it rebuilt from the events"
+            "invalid rollback history: not sorted newest first; delete it to have it rebuilt from the events", path=path
         )
     return events

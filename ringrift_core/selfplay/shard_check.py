@@ -20,11 +20,17 @@ class ShardVerdict:
 
     path: Path  # the shard's `.npz` file
     fault: ShardFault | None  # None: the shard is sound
-    reason: str  # what is wrong and where; "" when sound
+    problem: str  # what is wrong; "" when sound
     manifest: ShardManifest | None = None  # None when it could not be read
     game_ids: tuple[str, ...] = ()  # empty when the games do not replay
     known_games: int = 0  # number of its games that other shards also have
     is_unreadable: bool = False  # a read has failed, so the shard may be sound
+
+    @property
+    def reason(self) -> str:
+        """The problem after the path of the faulty file; "" when sound."""
+        path = self.path.with_suffix(MANIFEST_SUFFIX) if self.fault is ShardFault.MANIFEST else self.path
+        return f"{path}: {self.problem}" if self.problem else ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,19 +50,19 @@ def check_shard(path: Path | str, known: Mapping[str, str] | None = None) -> Sha
         shard = read_shard(arrays)
         _check_games(arrays, shard)
     except ShardError as error:
-        return ShardVerdict(arrays, error.fault, str(error), manifest, is_unreadable=is_read_error(error))
+        return ShardVerdict(arrays, error.fault, error.problem, manifest, is_unreadable=is_read_error(error))
 
     ids = tuple(shard.game_ids())
     holders = [known[game] for game in ids if game in known] if known else []
     fault = None
-    reason = ""
+    problem = ""
     if len(holders) == len(ids):
         fault = ShardFault.DUPLICATE
-        reason = f"{arrays}: duplicate of {', '.join(sorted(set(holders)))}"
+        problem = f"duplicate of {', '.join(sorted(set(holders)))}"
     elif arrays.stem != manifest.stem:
         fault = ShardFault.NAME
-        reason = f"{arrays}: its name does not match its content; expected {manifest.stem}"
-    return ShardVerdict(arrays, fault, reason, manifest, ids, len(holders))
+        problem = f"its name does not match its content; expected {manifest.stem}"
+    return ShardVerdict(arrays, fault, problem, manifest, ids, len(holders))
 
 
 def _check_games(arrays: Path, shard: Shard) -> None:
@@ -64,17 +70,19 @@ def _check_games(arrays: Path, shard: Shard) -> None:
     if manifest.rules_digest != RULES_DIGEST:
         raise ShardError(
             ShardFault.FOREIGN_RULES,
-            f"{arrays}: played under rules {manifest.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}",
+            f"played under rules {manifest.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}",
+            path=arrays,
         )
     try:
         shard.replayer().check_all_games()
     except StorageError as error:
-        raise ShardError(ShardFault.REPLAY, f"{arrays}: {error}") from error
+        raise ShardError(ShardFault.REPLAY, str(error), path=arrays) from error
     counts = shard.columns.count_totals()
     if counts != manifest.counts:
         raise ShardError(
             ShardFault.COUNTS,
-            f"{arrays}: inconsistent shard: the manifest records {manifest.counts}, but the shard has {counts}",
+            f"inconsistent shard: the manifest records {manifest.counts}, but the shard has {counts}",
+            path=arrays,
         )
 
 
@@ -122,7 +130,7 @@ def quarantine_shard(path: Path, reason: str) -> Path:
             if arrays_path.with_suffix(suffix).exists():
                 arrays_path.with_suffix(suffix).rename(target.with_suffix(suffix))
     except OSError as error:
-        raise StorageError(f"{arrays_path}: cannot be moved to {folder}: {error.strerror}") from error
+        raise StorageError(f"cannot be moved to {folder}: {error.strerror}", path=arrays_path) from error
 
     note = {"form": "ringrift.quarantine/1", "shard": arrays_path.name, "reason": reason}
     write_atomic(target.with_suffix(".reason.json"), (json.dumps(note, indent=1) + "\n").encode())

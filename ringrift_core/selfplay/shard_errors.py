@@ -23,6 +23,6 @@ class ShardFault(Enum):
 class ShardError(StorageError):
     """A shard that cannot be used; `fault` is the kind, the message says what and where."""
 
-    def __init__(self, fault: ShardFault, message: str) -> None:
-        super().__init__(message)
+    def __init__(self, fault: ShardFault, problem: str, *, path: object = None) -> None:
+        super().__init__(problem, path=path)
         self.fault = fault

@@ -51,4 +51,4 @@ def _list_files(folder: Path) -> list[Path]:
     try:
         return sorted(path for path in folder.iterdir() if path.is_file())
     except OSError as error:
-        raise StorageError(f"{folder}: cannot be listed: {error.strerror}") from error
+        raise StorageError(f"cannot be listed: {error.strerror}", path=folder) from error

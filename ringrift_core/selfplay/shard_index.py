@@ -233,10 +233,10 @@ def _diff_folder(folder: Path, present: Set[str], indexed: _IndexedShards, limit
         try:
             manifests.append(_read_valid_manifest(path))
         except UnreadableError as error:  # store no fingerprint, so that the next scan tries the file again
-            refused[stem] = _Refusal("", str(error).removeprefix(f"{path}: "))
+            refused[stem] = _Refusal("", error.problem)
         except StorageError as error:
             if _file_fingerprint(path) is not None:
-                refused[stem] = _Refusal(fingerprint, str(error).removeprefix(f"{path}: "))
+                refused[stem] = _Refusal(fingerprint, error.problem)
 
     gone = indexed.stems - present
     quarantined = _find_quarantined(folder / shard_manifest.QUARANTINE, gone)
@@ -280,7 +280,7 @@ def _list_file_names(folder: Path) -> list[str]:
         with os.scandir(folder) as entries:
             return [entry.name for entry in entries]
     except OSError as error:
-        raise StorageError(f"{folder}: cannot be listed: {error.strerror}") from error
+        raise StorageError(f"cannot be listed: {error.strerror}", path=folder) from error
 
 
 def _file_fingerprint(path: Path) -> str | None:
@@ -294,10 +294,10 @@ def _read_valid_manifest(path: Path) -> shard_manifest.ShardManifest:
     """Read a shard's manifest. Raises StorageError with the reason if the shard must not be counted."""
     manifest = shard_manifest.ShardManifest.parse(read_bounded(path, shard_manifest.MANIFEST_BYTES_MAX))
     if manifest.stem != path.stem:
-        raise StorageError(f"{path}: its name does not match its content; expected {manifest.stem}")
+        raise StorageError(f"its name does not match its content; expected {manifest.stem}", path=path)
     if manifest.rules_digest != RULES_DIGEST:
         raise StorageError(
-            f"{path}: played under rules {manifest.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}"
+            f"played under rules {manifest.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}", path=path
         )
     return manifest
 

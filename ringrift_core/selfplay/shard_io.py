@@ -128,8 +128,7 @@ def read_manifest(path: Path | str) -> shard_manifest.ShardManifest:
     try:
         return shard_manifest.ShardManifest.parse(read_bounded(json_path, shard_manifest.MANIFEST_BYTES_MAX))
     except StorageError as error:
-        text = str(error)
-        raise ShardError(ShardFault.MANIFEST, text if str(json_path) in text else f"{json_path}: {text}") from error
+        raise ShardError(ShardFault.MANIFEST, error.problem, path=json_path) from error
 
 
 def read_shard(path: Path | str) -> Shard:
@@ -139,18 +138,18 @@ def read_shard(path: Path | str) -> Shard:
     try:
         content = read_bounded(arrays, shard_manifest.SHARD_BYTES_MAX)
     except StorageError as error:
-        raise ShardError(ShardFault.MISSING, str(error)) from error
+        raise ShardError(ShardFault.MISSING, error.problem, path=arrays) from error
 
     actual = BlobRef.from_bytes(content)
     expected = manifest.blob
     if actual.size_bytes < expected.size_bytes:
         raise ShardError(
-            ShardFault.TRUNCATED, f"{arrays}: truncated: {actual.size_bytes} of {expected.size_bytes} bytes"
+            ShardFault.TRUNCATED, f"truncated: {actual.size_bytes} of {expected.size_bytes} bytes", path=arrays
         )
     if actual != expected:
-        raise ShardError(ShardFault.DAMAGED, f"{arrays}: damaged: its digest does not match its manifest")
+        raise ShardError(ShardFault.DAMAGED, "damaged: its digest does not match its manifest", path=arrays)
 
     try:
         return Shard(manifest, ShardColumns.from_npz(content, manifest))
     except StorageError as error:
-        raise ShardError(ShardFault.FORMAT, f"{arrays}: {error}") from error
+        raise ShardError(ShardFault.FORMAT, str(error), path=arrays) from error

@@ -64,7 +64,7 @@ def lock_spool(spool: Path) -> Iterator[None]:
             fcntl.flock(lock, fcntl.LOCK_EX)
             yield
     except OSError as error:
-        raise StorageError(f"{spool}: cannot be read or written: {error.strerror}") from error
+        raise StorageError(f"cannot be read or written: {error.strerror}", path=spool) from error
 
 
 def _is_packing_due(spool: Path, now: float, interval_s: float) -> bool:

@@ -109,8 +109,8 @@ def read_weights(path: Path, count: int) -> tuple[RoundHeader, Tensor]:
     size_bytes = count * STORED_DTYPE.itemsize
     content = read_bounded(path, HEADER_BYTES_MAX + size_bytes).partition(b"\n")[2]
     if len(content) != size_bytes:
-        raise StorageError(f"{path}: the weights are for a different net")
+        raise StorageError("the weights are for a different net", path=path)
     weights = torch.from_numpy(np.frombuffer(content, STORED_DTYPE).astype(np.int16)).view(torch.bfloat16)
     if not weights.isfinite().all():
-        raise StorageError(f"{path}: some weights are NaN or infinite")
+        raise StorageError("some weights are NaN or infinite", path=path)
     return header, weights

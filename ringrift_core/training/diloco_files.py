@@ -44,6 +44,6 @@ def read_round_header(path: Path) -> RoundHeader:
         with path.open("rb") as file:
             return RoundHeader.model_validate_json(file.readline(HEADER_BYTES_MAX))
     except OSError as error:
-        raise StorageError(f"{path}: cannot be read ({error.strerror})") from error
+        raise StorageError(f"cannot be read ({error.strerror})", path=path) from error
     except ValidationError:
-        raise StorageError(f"{path}: not a file of weights") from None
+        raise StorageError("not a file of weights", path=path) from None

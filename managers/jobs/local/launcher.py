@@ -167,7 +167,7 @@ class LocalLauncher:
         except FileNotFoundError:
             return []
         except OSError as error:
-            raise StorageError(f"{self._jobs_folder}: cannot be read ({error.strerror})") from error
+            raise StorageError(f"cannot be read ({error.strerror})", path=self._jobs_folder) from error
         return orphans.kill_orphaned_jobs(folders, self._settings.stop_s)
 
     async def _spawn_in_io_thread(self, spawn: Callable[[], ProcessGroup]) -> ProcessGroup:

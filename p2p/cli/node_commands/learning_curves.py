@@ -83,7 +83,7 @@ def export_tensorboard(logdir: Path, game: str, history: "LearningCurves") -> No
         for old_file in old_files[:-EMPTIED_FILES]:
             old_file.unlink()
     except OSError as error:
-        raise StorageError(f"{error.filename}: cannot be replaced: {error.strerror}") from error
+        raise StorageError(f"cannot be replaced: {error.strerror}", path=error.filename) from error
 
 
 def _write_export_file(path: Path, content: bytes) -> None:

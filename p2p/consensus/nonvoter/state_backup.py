@@ -17,7 +17,7 @@ def write_state_copy(path: Path, version: int, snapshot: bytes, voters: tuple[st
     """
     if len(snapshot) > STATE_BYTES_MAX:
         raise StorageError(
-            f"{path}: a state of {len(snapshot)} bytes is too large for a copy; the maximum is {STATE_BYTES_MAX}"
+            f"a state of {len(snapshot)} bytes is too large for a copy; the maximum is {STATE_BYTES_MAX}", path=path
         )
     content = RaftSnapshot.for_new_group(version, snapshot, voters).encode()
     make_folder(path.parent)

@@ -379,7 +379,7 @@ def _load_node_key(config: pipe_messages.StartRaft) -> NodeKey:
     try:
         return decode_key_file(read_private_file(Path(config.key_path), FILE_BYTES_MAX))
     except ValueError:
-        raise StorageError(f"{config.key_path}: the key file is damaged; restore it from a backup") from None
+        raise StorageError("the key file is damaged; restore it from a backup", path=config.key_path) from None
 
 
 def _receive_passed_socket(dialled: socket.socket, links: VoterConnections) -> None:

@@ -85,8 +85,9 @@ class PartialFile:
         needed = FREE_SPACE_FACTOR * self.content.size_bytes - existing_bytes
         if free < needed:
             raise StorageError(
-                f"{self.path.parent}: {free >> 20} MiB free, but {needed >> 20} are needed for a file of "
-                f"{self.content.size_bytes >> 20} MiB from another node: free some space"
+                f"{free >> 20} MiB free, but {needed >> 20} are needed for a file of "
+                f"{self.content.size_bytes >> 20} MiB from another node: free some space",
+                path=self.path.parent,
             )
 
 
@@ -172,4 +173,4 @@ def _as_storage_errors(path: Path) -> Iterator[None]:
         yield
     except OSError as error:
         advice = ADVICE.get(error.errno or 0, "check the disk")
-        raise StorageError(f"{path}: cannot be written ({error.strerror}); {advice}") from error
+        raise StorageError(f"cannot be written ({error.strerror}); {advice}", path=path) from error

@@ -178,6 +178,6 @@ def _archive_guest_data(folder: NodeFolder) -> Path:
                 path.rename(archive / path.name)
     except OSError as error:
         raise StorageError(
-            f"{error.filename}: cannot be moved aside ({error.strerror}); choose a new folder with --data-dir"
+            f"cannot be moved aside ({error.strerror}); choose a new folder with --data-dir", path=error.filename
         ) from error
     return archive

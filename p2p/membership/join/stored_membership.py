@@ -61,9 +61,10 @@ async def load_or_create_cluster_id(
     if stored_id is not None and stored_id != cluster_id:
         log = f"belongs to the cluster {cluster_id}" if cluster_id else "belongs to no cluster"
         raise StorageError(
-            f"{folder.root}: {folder.log.name}/ {log}, but {folder.node_state.name} belongs to the cluster "
+            f"{folder.log.name}/ {log}, but {folder.node_state.name} belongs to the cluster "
             f"{str(stored_id)[:64]}; restore whichever is incorrect from a backup, or move {folder.node_state} away "
-            "to continue with the log"
+            "to continue with the log",
+            path=folder.root,
         )
 
     if not cluster_id:

@@ -222,7 +222,7 @@ def read_earlier_cluster_ids(folder: NodeFolder, cluster_id: str) -> tuple[str, 
     try:
         lineage = ClusterLineage.model_validate_json(read_bounded(folder.cluster_lineage, LINEAGE_BYTES_MAX))
     except ValidationError:
-        raise StorageError(f"{folder.cluster_lineage}: damaged, or written by a newer version; delete it") from None
+        raise StorageError("damaged, or written by a newer version; delete it", path=folder.cluster_lineage) from None
     return lineage.predecessors if lineage.cluster_id == cluster_id else ()
 
 

@@ -49,7 +49,7 @@ def log_to_folder(folder: Path, *, debug: bool, secrets: Iterable[str] = ()) -> 
         file = RotatingLogHandler(folder / NAME)
     except OSError as error:
         raise StorageError(
-            f"{folder / NAME}: cannot be written ({error.strerror}); move it aside so that a new log can be created"
+            f"cannot be written ({error.strerror}); move it aside so that a new log can be created", path=folder / NAME
         ) from error
     file.setFormatter(LineFormatter())
     handler.secrets.add(secrets)

@@ -19,12 +19,12 @@ from ringrift_core.config.environment import ConfigError
 EVERYBODY_READS = 0o004
 
 
-def create_server_context(cert: Path, key: Path) -> ssl.SSLContext:
+def create_server_context(cert: Path, key: Path, prefix: str = "node.tls_") -> ssl.SSLContext:
     """Create a server context with this certificate.
 
-    Raises a ConfigError that says which file is wrong and what to do.
+    Raises a ConfigError that says which file is wrong and what to do. `prefix` begins the names of their two options.
     """
-    for name, path in (("node.tls_cert", cert), ("node.tls_key", key)):
+    for name, path in ((f"{prefix}cert", cert), (f"{prefix}key", key)):
         try:
             with path.open("rb") as file:
                 file.read(1)
@@ -40,15 +40,14 @@ def create_server_context(cert: Path, key: Path) -> ssl.SSLContext:
         context.load_cert_chain(cert, key, password=_reject_encrypted_key)
     except ssl.SSLError as error:
         if error.reason == "KEY_VALUES_MISMATCH":
-            raise ConfigError(f"node.tls_key: {key} does not match the certificate {cert}") from error
+            raise ConfigError(f"{prefix}key: {key} does not match the certificate {cert}") from error
         raise ConfigError(
-            f"node.tls_cert, node.tls_key: {cert} and {key} are not a valid PEM certificate and key pair "
-            f"({error.reason})"
+            f"{prefix}cert, {prefix}key: {cert} and {key} are not a valid PEM certificate and key pair ({error.reason})"
         ) from error
     except ValueError as error:
-        raise ConfigError(f"node.tls_key: {key} is encrypted; save it without a password") from error
+        raise ConfigError(f"{prefix}key: {key} is encrypted; save it without a password") from error
     except OSError as error:  # replaced since the check above
-        raise ConfigError(f"node.tls_cert, node.tls_key: {cert} or {key} cannot be read ({error.strerror})") from error
+        raise ConfigError(f"{prefix}cert, {prefix}key: {cert} or {key} cannot be read ({error.strerror})") from error
     return context
 
 

@@ -18,7 +18,7 @@ def find_input_files(paths: list[Path], suffixes: tuple[str, ...]) -> list[Path]
         elif path.exists():
             files.append(path)
         else:
-            raise StorageError(f"{path}: this file or folder does not exist")
+            raise StorageError("this file or folder does not exist", path=path)
     if not files:
         raise StorageError(f"no files ending in {' or '.join(suffixes)} under {', '.join(map(str, paths))}")
     return files

@@ -77,4 +77,4 @@ def _prefix_errors_with_path(path: Path) -> Iterator[None]:
     try:
         yield
     except StorageError as error:
-        raise StorageError(f"{path}: {error}") from None
+        raise StorageError(str(error), path=path) from None

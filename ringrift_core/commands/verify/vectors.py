@@ -120,11 +120,11 @@ def _load_json(path: Path) -> dict[str, Any]:
     try:
         document = json.loads(decode_text(path.read_bytes(), str(path)))
     except (OSError, json.JSONDecodeError, RecursionError) as error:
-        raise StorageError(f"{path}: {error}") from None
+        raise StorageError(str(error), path=path) from None
     except ValueError as error:  # its message names the file
         raise StorageError(str(error)) from None
     if not isinstance(document, dict):
-        raise StorageError(f"{path}: must be a JSON object")
+        raise StorageError("must be a JSON object", path=path)
     return document
 
 

@@ -27,7 +27,7 @@ class ConfigEntry:
     """A value and its source."""
 
     value: Plain
-    source: str  # "FILE:LINE", the name of a variable, ...
+    source: str  # "FILE:LINE", the name of a variable, ...; "" if messages need not name it
     below: dict[str, "ConfigEntry"] | None = None  # the entries of a mapping
     written: str = ""  # the original text of a value without quotes, such as `1.50` for the number 1.5
 

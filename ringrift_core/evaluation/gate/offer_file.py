@@ -47,4 +47,4 @@ def read_delegated_chunks(path: Path) -> DelegatedChunkList:
     try:
         return DelegatedChunkList.model_validate_json(read_bounded(path, OFFER_BYTES_MAX))
     except ValidationError as error:
-        raise StorageError(f"{path}: damaged offer: {error.errors()[0]['msg']}") from None
+        raise StorageError(f"damaged offer: {error.errors()[0]['msg']}", path=path) from None

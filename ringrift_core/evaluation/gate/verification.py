@@ -35,9 +35,9 @@ def check_match(match: StoredMatch) -> None:
         for block, number in enumerate(opening_numbers):
             location = f"game {block * match.players}"
             if number >= len(book.openings):
-                raise StorageError(f"{location}: the book {book.record.name} has no opening {number}")
+                raise StorageError(f"the book {book.record.name} has no opening {number}", path=location)
             if number in opening_numbers[:block]:
-                raise StorageError(f"{location}: opening {number} was already used in this match")
+                raise StorageError(f"opening {number} was already used in this match", path=location)
 
     for first in range(0, len(match.games), GAMES_AT_ONCE):
         games = match.games[first : first + GAMES_AT_ONCE]

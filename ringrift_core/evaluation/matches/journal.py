@@ -96,7 +96,9 @@ class ChunkJournal:
         try:
             fcntl.flock(self._file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError:
-            raise StorageError(f"{self._path}: another process is playing these games: wait for it to finish") from None
+            raise StorageError(
+                "another process is playing these games: wait for it to finish", path=self._path
+            ) from None
 
     def _load_and_drop_bad_tail(self) -> None:
         lines = read_bounded(self._path, CHUNK_FILE_BYTES_MAX).splitlines(keepends=True)

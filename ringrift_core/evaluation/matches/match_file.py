@@ -135,7 +135,7 @@ def list_rated_files(folder: Path) -> list[Path]:
     try:
         paths = sorted(path for path in folder.iterdir() if path.suffix == ".json" and STEM.fullmatch(path.stem))
     except OSError as error:
-        raise StorageError(f"{folder}: cannot be listed: {error.strerror}") from error
+        raise StorageError(f"cannot be listed: {error.strerror}", path=folder) from error
     unrated = read_rating_exclusions(folder)
     return [path for path in paths if path.stem not in unrated]
 

@@ -126,7 +126,7 @@ def read_host_endpoint(group: DdpGroupSpec) -> GroupEndpoint:
     try:
         endpoint = GroupEndpoint.model_validate_json(read_bounded(path, SPEC_BYTES_MAX))
     except ValidationError:
-        raise StorageError(f"{path}: not the endpoint of a training group") from None
+        raise StorageError("not the endpoint of a training group", path=path) from None
     if not is_in_network(endpoint.address, group.network):
         raise TrainingError(f"refusing to join a run at {endpoint.address!r}, which is outside {group.network}")
     return endpoint

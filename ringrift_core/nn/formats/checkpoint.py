@@ -71,12 +71,13 @@ def save_checkpoint(path: Path, net: Net, head: checkpoint_metadata.CheckpointMe
     """
     content = encode_checkpoint(path, net, head)
     if len(content) > CHECKPOINT_BYTES_MAX:
-        raise StorageError(f"{path}: not saved, because a net's file may have at most {CHECKPOINT_BYTES_MAX} bytes")
+        raise StorageError(f"not saved, because a net's file may have at most {CHECKPOINT_BYTES_MAX} bytes", path=path)
     try:
         parse_checkpoint(path, content)
     except StorageError as error:
-        reason = str(error).removeprefix(f"{path}: ")
-        raise StorageError(f"{path}: not saved, because the net could not be loaded again: {reason}") from None
+        raise StorageError(
+            f"not saved, because the net could not be loaded again: {error.problem}", path=path
+        ) from None
     make_folder(path.parent)
     write_atomic(path, content)
     fsync_folder(path.parent)
@@ -106,8 +107,9 @@ def parse_checkpoint(path: Path, content: bytes, key: ConfigKey | None = None) -
     """Parse the bytes of a checkpoint. Raises the errors of `load_checkpoint`, with `path` in their messages."""
     if is_original_checkpoint(content):
         raise StorageError(
-            f"{path}: this is a checkpoint of the original AI service, which RingRift cannot use; use the included "
-            "`expert` net, or train one with `ringrift loop`"
+            "this is a checkpoint of the original AI service, which RingRift cannot use; use the included "
+            "`expert` net, or train one with `ringrift loop`",
+            path=path,
         )
     with _reraise_as_memory_error(path):
         header = file_types.parse_safetensors_header(content)
@@ -121,7 +123,7 @@ def parse_checkpoint(path: Path, content: bytes, key: ConfigKey | None = None) -
         _check_weight_types(path, stored)
         weight_bytes = WEIGHT_BYTES * count_parameters(str(description.key), description.arch)
         if weight_bytes > len(content) + MISSING_BYTES_MAX:
-            raise StorageError(f"{path}: its weights are invalid: too few for a net of size {description.arch}")
+            raise StorageError(f"its weights are invalid: too few for a net of size {description.arch}", path=path)
 
         with torch.random.fork_rng(devices=[]):  # the new net draws random weights; the caller's generator is unchanged
             net = Net(description.key, description.arch, description.net_version)
@@ -140,13 +142,14 @@ def parse_torch_file(path: Path, content: bytes, *formats: str) -> dict[str, Any
             stored = torch.load(io.BytesIO(content), map_location="cpu", weights_only=True)
     except UnpicklingError:
         raise StorageError(
-            f"{path}: not loaded: it contains Python objects other than tensors and plain values, such as a whole model"
+            "not loaded: it contains Python objects other than tensors and plain values, such as a whole model",
+            path=path,
         ) from None
     except CORRUPTION_ERRORS as error:
         reason = str(error).splitlines()[0] if str(error) else type(error).__name__
-        raise StorageError(f"{path}: damaged, or not a file in the format {name} ({reason})") from None
+        raise StorageError(f"damaged, or not a file in the format {name} ({reason})", path=path) from None
     if not isinstance(stored, dict) or stored.get("format") not in formats:
-        raise StorageError(f"{path}: not a file in the format {name}: {_describe_wrong_content(stored)}")
+        raise StorageError(f"not a file in the format {name}: {_describe_wrong_content(stored)}", path=path)
     return stored
 
 
@@ -170,7 +173,7 @@ def _check_zip_archive(path: Path, content: bytes, name: str) -> None:
     except (zipfile.BadZipFile, zlib.error, NotImplementedError, *CORRUPTION_ERRORS) as error:
         damage = f"{str(error) or type(error).__name__}; it has {len(content):,} bytes"
     if damage is not None:
-        raise StorageError(f"{path}: damaged, or not a file in the format {name} ({damage})")
+        raise StorageError(f"damaged, or not a file in the format {name} ({damage})", path=path)
 
 
 def _describe_wrong_content(stored: object) -> str:
@@ -195,7 +198,7 @@ def _parse_safetensors(path: Path, content: bytes, header: dict[str, Any], offse
     format_name = metadata.get("ringrift_format") if isinstance(metadata, dict) else None
     version = checkpoint_metadata.find_format_version(file_types.EXPORT_FORMATS, format_name)
     if not version:
-        raise StorageError(f"{path}: this safetensors file lacks the metadata that `ringrift net export` writes")
+        raise StorageError("this safetensors file lacks the metadata that `ringrift net export` writes", path=path)
 
     data = np.frombuffer(content, np.uint8, offset=offset).copy()
     weights = {}
@@ -203,36 +206,38 @@ def _parse_safetensors(path: Path, content: bytes, header: dict[str, Any], offse
         for name, entry in header.items():
             if entry["dtype"] != "F32":
                 raise StorageError(
-                    f"{path}: its weights are invalid: {name[:QUOTED_CHARS_MAX]!r} is not a float32 tensor"
+                    f"its weights are invalid: {name[:QUOTED_CHARS_MAX]!r} is not a float32 tensor", path=path
                 )
             begin, end = entry["data_offsets"]
             weights[name] = torch.from_numpy(data[begin:end].view("<f4").reshape(entry["shape"]))
         head = checkpoint_metadata.CheckpointMetadata(int(metadata["version"]), UNKNOWN_TIME, parent=metadata["sha256"])
     except CORRUPTION_ERRORS:
-        raise StorageError(f"{path}: this safetensors file is truncated or damaged; copy or export it again") from None
+        raise StorageError(
+            "this safetensors file is truncated or damaged; copy or export it again", path=path
+        ) from None
     return {**metadata, **asdict(head), "format": checkpoint_metadata.FORMATS[version], "state_dict": weights}
 
 
 def _check_zip_comment(path: Path, stored: dict[str, Any], content: bytes) -> None:
     """Raise StorageError if the ZIP comment contradicts the fields. Other nodes later trust the comment alone."""
     if checkpoint_metadata.read_zip_comment(content) is None:
-        raise StorageError(f"{path}: damaged: the end of the ZIP archive is missing")
+        raise StorageError("damaged: the end of the ZIP archive is missing", path=path)
     comment = checkpoint_metadata.parse_zip_comment(content)
     fields = checkpoint_metadata.FIELDS
     if comment is not None and comment != json.loads(json.dumps({name: stored[name] for name in fields})):
-        raise StorageError(f"{path}: damaged: its ZIP comment describes a different net")
+        raise StorageError("damaged: its ZIP comment describes a different net", path=path)
 
 
 def _check_weight_types(path: Path, stored: dict[str, Any]) -> None:
     if "state_dict" not in stored:
-        raise StorageError(f"{path}: 'state_dict' is missing")
+        raise StorageError("'state_dict' is missing", path=path)
     weights = stored["state_dict"]
     if not isinstance(weights, dict):
-        raise StorageError(f"{path}: its weights are invalid: they are not a mapping")
+        raise StorageError("its weights are invalid: they are not a mapping", path=path)
     for name, weight in weights.items():
         is_dense = isinstance(weight, torch.Tensor) and weight.layout is torch.strided and not weight.is_nested
         if type(name) is not str or not is_dense or weight.device.type != "cpu" or weight.dtype is not torch.float32:
-            raise StorageError(f"{path}: its weights are invalid: {name!r} is not a dense float32 tensor")
+            raise StorageError(f"its weights are invalid: {name!r} is not a dense float32 tensor", path=path)
 
 
 def _load_weights(path: Path, net: Net, saved: dict[str, torch.Tensor]) -> None:
@@ -250,10 +255,10 @@ def _load_weights(path: Path, net: Net, saved: dict[str, torch.Tensor]) -> None:
         "unexpected": [repr(name[:QUOTED_CHARS_MAX]) for name in weights if name not in expected],
     }
     if len(weights) < len(saved):
-        raise StorageError(f"{path}: its weights are invalid: some are stored both with and without a prefix")
+        raise StorageError("its weights are invalid: some are stored both with and without a prefix", path=path)
     summary = "; ".join(f"{fault}: {_abbreviate_names(names)}" for fault, names in faults.items() if names)
     if summary:
-        raise StorageError(f"{path}: its weights are invalid for a {net.key} net of size {net.arch.name}: {summary}")
+        raise StorageError(f"its weights are invalid for a {net.key} net of size {net.arch.name}: {summary}", path=path)
     net.load_state_dict(weights)
 
 
@@ -264,7 +269,7 @@ def _abbreviate_names(names: list[str]) -> str:
 def _check_weights_finite(path: Path, net: Net) -> None:
     for name, weight in net.state_dict().items():
         if not bool(torch.isfinite(weight).all()):
-            raise StorageError(f"{path}: its weights are invalid: {name!r} contains NaN or infinite numbers")
+            raise StorageError(f"its weights are invalid: {name!r} contains NaN or infinite numbers", path=path)
 
 
 @torch.no_grad()

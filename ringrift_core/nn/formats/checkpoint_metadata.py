@@ -78,10 +78,12 @@ def parse_description(path: Path, fields: Mapping[str, Any], key: ConfigKey | No
     """Parse a checkpoint's fields. Raises StorageError unless they describe a net for our rules, and for `key`."""
     for name in FIELDS:
         if name not in fields:
-            raise StorageError(f"{path}: {name!r} is missing")
+            raise StorageError(f"{name!r} is missing", path=path)
     for name, kinds in METADATA_TYPES.items():
         if type(fields[name]) not in kinds or not _is_json_value(fields[name], DEPTH_MAX):
-            raise StorageError(f"{path}: {name!r} is of the wrong type or contains something other than plain values")
+            raise StorageError(
+                f"{name!r} is of the wrong type or contains something other than plain values", path=path
+            )
     version = find_format_version(FORMATS, fields["format"]) or max(FORMATS)
     _check_compatible(path, fields, key, version)
     metadata = CheckpointMetadata(**{name: fields[name] for name in METADATA_FIELDS})
@@ -141,14 +143,14 @@ def _check_compatible(path: Path, fields: Mapping[str, Any], key: ConfigKey | No
         expected["config_key"] = str(key)
     for name, value in expected.items():
         if fields[name] != value:
-            raise StorageError(f"{path}: incompatible net: its {name} is {fields[name]!r}, but it must be {value!r}")
+            raise StorageError(f"incompatible net: its {name} is {fields[name]!r}, but it must be {value!r}", path=path)
     try:
         normalize_size(fields["arch"])
     except ValueError, TypeError:
         raise StorageError(
-            f"{path}: unknown net size: its arch is {fields['arch']!r}; the known sizes are {SIZE_CHOICES}"
+            f"unknown net size: its arch is {fields['arch']!r}; the known sizes are {SIZE_CHOICES}", path=path
         ) from None
     try:
         ConfigKey.parse(fields["config_key"])
     except RulesError, TypeError:
-        raise StorageError(f"{path}: its config_key {fields['config_key']!r} is not a known game") from None
+        raise StorageError(f"its config_key {fields['config_key']!r} is not a known game", path=path) from None

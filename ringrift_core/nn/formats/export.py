@@ -17,7 +17,7 @@ def export_net(checkpoint: Checkpoint, path: Path) -> None:
     """Write the net in the format that the suffix of `path` names. Raises StorageError if that is not possible."""
     writer = {".onnx": _serialize_onnx, ".safetensors": _serialize_safetensors}.get(path.suffix.lower())
     if writer is None:
-        raise StorageError(f"{path}: unknown format; use a name that ends in .onnx or .safetensors")
+        raise StorageError("unknown format; use a name that ends in .onnx or .safetensors", path=path)
     try:
         content = writer(checkpoint)
     except ModuleNotFoundError as error:

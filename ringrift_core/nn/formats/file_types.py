@@ -60,5 +60,5 @@ def _read_start_and_tail(path: Path) -> tuple[bytes, bytes]:
             file.seek(max(0, path.stat().st_size - ZIP_END_BYTES - COMMENT_MAX))
             tail = file.read(ZIP_END_BYTES + COMMENT_MAX)
     except OSError as error:
-        raise UnreadableError(f"{path}: cannot be read: {error.strerror}") from error
+        raise UnreadableError(f"cannot be read: {error.strerror}", path=path) from error
     return start, tail

@@ -131,7 +131,7 @@ class ShardScanner:
         try:
             manifest = read_manifest(path)
         except ShardError as error:
-            self.refused[path] = error_without_path(path, error)
+            self.refused[path] = error.problem  # a path would affect the digest of the window
             return None
         if manifest.header.config_key != self._key:
             return None
@@ -148,20 +148,12 @@ class ShardScanner:
         return None
 
 
-def error_without_path(path: Path, error: StorageError) -> str:
-    """Return an error's text without the shard's path, which would otherwise affect the digest of the window."""
-    text = str(error)
-    for ending in (ARRAYS_SUFFIX, MANIFEST_SUFFIX):
-        text = text.removeprefix(f"{path.with_suffix(ending)}: ")
-    return text
-
-
 def _list_shard_names(folder: Path) -> Iterator[str]:
     """Yield the names of a folder's shards: the JSON files that are named like a shard or have arrays."""
     try:
         names = frozenset(os.listdir(folder))
     except OSError as error:
-        raise StorageError(f"{folder}: cannot be listed: {error.strerror}") from error
+        raise StorageError(f"cannot be listed: {error.strerror}", path=folder) from error
     for name in names:
         stem = name.removesuffix(MANIFEST_SUFFIX)
         if stem != name and (STEM.fullmatch(stem) or f"{stem}{ARRAYS_SUFFIX}" in names):

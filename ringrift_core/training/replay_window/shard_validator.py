@@ -16,7 +16,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.shard_arrays import counts_to_offsets
 from ringrift_core.selfplay.shard_errors import ShardError
 from ringrift_core.selfplay.shard_io import Shard, read_shard
-from ringrift_core.training.replay_window.manifest_scanner import ScannedShard, error_without_path
+from ringrift_core.training.replay_window.manifest_scanner import ScannedShard
 from ringrift_core.training.replay_window.replay_cache import ReplayCache
 
 GAMES_MIN = 50  # wins and lengths are checked only in shards with at least this many games
@@ -56,7 +56,7 @@ class ShardValidator:
             if len(duplicates) == len(game_ids):
                 raise StorageError("all its games are also in newer shards")  # noqa: TRY301 - as the other faults
         except StorageError as error:
-            self.refused[shard.sha256] = shard.paths[0].name, error_without_path(shard.paths[-1], error)
+            self.refused[shard.sha256] = shard.paths[0].name, error.problem
             return False
         self.duplicates[shard.sha256] = duplicates
         return True

@@ -128,7 +128,7 @@ def read_window(path: Path) -> ReplayWindow:
     except ValidationError as error:
         first_error = error.errors()[0]
         detail = f"{'.'.join(map(str, first_error['loc']))}: {first_error['msg']}"
-        raise StorageError(f"{path}: not a valid window (the list of shards to train on): {detail}") from None
+        raise StorageError(f"not a valid window (the list of shards to train on): {detail}", path=path) from None
 
 
 @dataclass(frozen=True, slots=True)

@@ -81,7 +81,7 @@ def _open_checked_archive(path: Path) -> Iterator[ZipFile]:
         is_complete = sorted(member.filename for member in members) == sorted((HEADER_FILE, *ARCHIVED_FILES))
         is_plain = all(member.compress_type == ZIP_STORED and member.file_size <= size for member in members)
         if not is_complete or not is_plain or archive.getinfo(HEADER_FILE).file_size > HEADER_BYTES_MAX:
-            raise StorageError(f"{path}: not a training run archive")
+            raise StorageError("not a training run archive", path=path)
         yield archive
 
 
@@ -90,6 +90,6 @@ def _as_storage_errors(path: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        raise StorageError(f"{path}: {error.filename or path} cannot be copied ({error.strerror})") from error
+        raise StorageError(f"{error.filename or path} cannot be copied ({error.strerror})", path=path) from error
     except (BadZipFile, zlib.error, EOFError, LookupError, NotImplementedError, RuntimeError, ValidationError) as error:
-        raise StorageError(f"{path}: damaged, or not a training run archive") from error
+        raise StorageError("damaged, or not a training run archive", path=path) from error

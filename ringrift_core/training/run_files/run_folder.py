@@ -56,7 +56,7 @@ def read_run_settings(path: Path) -> Mapping[str, Any]:
             case {"spec": {"seed": int()} as spec}:
                 settings: Mapping[str, Any] = spec
                 return settings
-    raise StorageError(f"{path}: damaged; choose another folder")
+    raise StorageError("damaged; choose another folder", path=path)
 
 
 def read_window_shard_digests(folder: Path) -> tuple[str, ...]:
@@ -71,7 +71,7 @@ def read_window_shard_digests(folder: Path) -> tuple[str, ...]:
     try:
         return tuple(str(shard["sha256"]) for shard in json.loads(read_bounded(path, WINDOW_BYTES_MAX))["shards"])
     except ValueError, TypeError, LookupError, RecursionError:
-        raise StorageError(f"{path}: damaged") from None
+        raise StorageError("damaged", path=path) from None
 
 
 def write_saved_step(folder: Path, step: int) -> None:
@@ -102,7 +102,7 @@ def lock_run_folder(folder: Path, name: str = LOCK_FILE) -> Iterator[None]:
     with lock:
         if not _try_lock(lock.fileno(), path):
             raise StorageError(
-                f"{folder}: another process is training in this folder: wait for it, or choose another folder"
+                "another process is training in this folder: wait for it, or choose another folder", path=folder
             )
         try:
             yield

@@ -39,7 +39,7 @@ def read_train_state(path: Path) -> TrainState:
     try:
         state = TrainState(str(stored["run"]), StreamCursor(**stored["cursor"]), dict(stored["trainer"]))
     except KeyError, TypeError, ValueError:
-        raise StorageError(f"{path}: not a training state file") from None
+        raise StorageError("not a training state file", path=path) from None
     if any(type(number) is not int or number < 0 for number in astuple(state.cursor)):
-        raise StorageError(f"{path}: not a training state file: its saved position in the training data is invalid")
+        raise StorageError("not a training state file: its saved position in the training data is invalid", path=path)
     return state
