@@ -40,10 +40,12 @@ from ringrift_core.selfplay.shard_manifest import SAMPLES_MAX, ShardHeader, Shar
 from ringrift_core.selfplay.slots.runner import SlotRunner, ThreadRunner
 from ringrift_core.selfplay.unfinished_games import claim_unfinished, write_unfinished
 from ringrift_core.system.boot_clock import JumpProofClock
+from ringrift_core.system.worker_threads import map_in_threads
 
 REPORT_EVERY_S = 1.0
-UNFINISHED_FILE_SIZE = 1 << 27  # games times squared cells in one file, which the size of their records follows
+UNFINISHED_FILE_SIZE = 1 << 26  # games times squared cells in one file, which the size of their records follows
 UNFINISHED_SAMPLES_PER_CELL = 2  # more than the mean of the games in play, which are half played
+SAVING_THREADS_MAX = 4  # each holds the records of one file, which take up to 500 MB
 
 logger = logging.getLogger(__name__)
 
@@ -98,7 +100,8 @@ def run_selfplay(spec: SelfplaySpec, emit: EmitReport, stopped: Callable[[], boo
 
             writer.flush()
             if unfinished_dir is not None:
-                _save_unfinished_games(unfinished_dir, selfplay, slots, headers.build())
+                runner.wait()
+                _save_unfinished_games(unfinished_dir, selfplay, slots, headers.build(), spec.threads)
     emit(build_totals_report("done", selfplay, writer))
 
 
@@ -167,12 +170,16 @@ def _resume_unfinished_games(folder: Path, selfplay: Selfplay, header: ShardHead
             logger.warning("dropping unfinished games: %s", error)
 
 
-def _save_unfinished_games(folder: Path, selfplay: Selfplay, slots: int, header: ShardHeader) -> None:
+def _save_unfinished_games(folder: Path, selfplay: Selfplay, slots: int, header: ShardHeader, threads: int) -> None:
+    """Write several files at once: on a large board, one core needs about as long as a stopped job is given."""
     cells = Board.of(header.config_key.board_type).cell_count
     games_per_file = min(UNFINISHED_FILE_SIZE // cells**2, SAMPLES_MAX // (UNFINISHED_SAMPLES_PER_CELL * cells))
+
+    def save_file(first: int) -> None:
+        write_unfinished(folder, selfplay.unfinished(slice(first, first + games_per_file)).columns, header)
+
     try:
-        for first in range(0, slots, games_per_file):
-            write_unfinished(folder, selfplay.unfinished(slice(first, first + games_per_file)).columns, header)
+        map_in_threads(save_file, range(0, slots, games_per_file), min(threads, SAVING_THREADS_MAX))
     except (StorageError, InvariantError) as error:  # the disk is full, or the games exceed one shard
         logger.warning("the unfinished games are lost: %s", error)
 

@@ -10,7 +10,7 @@ from ringrift_core.storage import make_folder, write_atomic
 
 SUFFIX = ".games"  # files are named CONFIG-DIGEST.games
 BYTES_MAX = 1 << 27
-FILES_MAX = 64  # files kept per configuration; a full GPU leaves up to eight at the end of its turn
+FILES_MAX = 64  # files kept per configuration; a full GPU leaves up to sixteen at the end of its turn
 FOLDER_BYTES_MAX = 8 << 30
 
 

@@ -210,9 +210,10 @@ def test_a_job_resumes_as_many_files_as_it_needs(job):
     ("limit", "for_two_games"),
     [("UNFINISHED_FILE_SIZE", 2 * CELLS**2), ("SAMPLES_MAX", 2 * CELLS * selfplay.UNFINISHED_SAMPLES_PER_CELL)],
 )
-def test_unfinished_games_that_exceed_one_file_are_saved_in_several(job, monkeypatch, limit, for_two_games):
+@pytest.mark.parametrize("threads", [1, 3])
+def test_unfinished_games_that_exceed_one_file_are_saved_in_several(job, monkeypatch, limit, for_two_games, threads):
     monkeypatch.setattr(selfplay, limit, for_two_games)
-    job.leave(1, 2, 3, 4, 5, slots=8)
+    job.leave(1, 2, 3, 4, 5, slots=8, threads=threads)
     assert job.left() == [[1, 2], [3, 4], [5]]
 
 
