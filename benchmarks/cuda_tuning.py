@@ -19,7 +19,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.autotune.inference_settings import make_evaluator
 from ringrift_core.nn.weight_transfer import grow_net
 from ringrift_core.players.factory import load_named_checkpoint
-from ringrift_core.search.settings import SELFPLAY_EFFORT, selfplay_search_settings
+from ringrift_core.search.settings import GPU_SELFPLAY_EFFORT, selfplay_search_settings
 from ringrift_core.selfplay.game_loop import SelfplaySettings
 from ringrift_core.selfplay.slots import cuda_runner, net_batches
 from ringrift_core.selfplay.slots.kernels import game_arrays as ga
@@ -34,7 +34,7 @@ DEFAULTS = {
     "steps": cuda_runner.STEPS,
     "net_lanes": net_batches.LANES,
     "batches": cuda_runner.BATCHES_PER_NET,
-    "effort": SELFPLAY_EFFORT,
+    "effort": GPU_SELFPLAY_EFFORT,
 }
 # A higher effort comes last: it finds the wins that earlier trials have left on the boards, which slows later ones.
 ALTERNATIVES = {"lanes": (4, 32), "steps": (1, 16), "net_lanes": (2, 32), "batches": (4,), "effort": (0.0, 1.0)}
@@ -65,7 +65,7 @@ def main() -> None:
     allow_all_gpu_queues()
     key = options.game
     evaluator = make_evaluator(grow_net(load_named_checkpoint("expert", key).net, options.size), options.device)
-    settings = SelfplaySettings(sims=SIMS, cheap_sims=1, search=selfplay_search_settings(2, SIMS))
+    settings = SelfplaySettings(sims=SIMS, cheap_sims=1, search=selfplay_search_settings(2, SIMS, on_gpu=True))
     slots = options.slots or count_cuda_slots(key, settings, options.device, SearchResources(threads=1))
     runner = cuda_runner.CudaRunner(key, settings, slots, options.device)
     timer = SelfplayTimer(evaluator, settings, runner)

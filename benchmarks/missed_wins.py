@@ -19,7 +19,7 @@ from ringrift_core.game.notation import Position
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.players.factory import load_evaluator
 from ringrift_core.players.names import EXPERT
-from ringrift_core.search.settings import SELFPLAY_EFFORT, PuctSettings, selfplay_search_settings
+from ringrift_core.search.settings import GPU_SELFPLAY_EFFORT, SELFPLAY_EFFORT, PuctSettings, selfplay_search_settings
 from ringrift_core.search.win_finder import can_win_this_turn
 from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.played_game import PlayedGame
@@ -47,7 +47,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("game", type=ConfigKey.parse)
     parser.add_argument("--games", type=int, default=256)
-    parser.add_argument("--efforts", type=float, nargs="+", default=(0.0, SELFPLAY_EFFORT, 1.0))
+    parser.add_argument("--efforts", type=float, nargs="+", default=(0.0, GPU_SELFPLAY_EFFORT, SELFPLAY_EFFORT))
     options = parser.parse_args()
 
     evaluator = load_evaluator(EXPERT, options.game, device="cpu", deterministic=False).evaluator

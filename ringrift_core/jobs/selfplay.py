@@ -57,7 +57,7 @@ def run_selfplay(spec: SelfplaySpec, emit: EmitReport, stopped: Callable[[], boo
     reloader = NetReloader(spec, key)
     models = _load_models(spec, key, reloader.model)
     by_net = models[0].sha256 not in NET_FREE_DIGESTS
-    settings = selfplay_settings(spec, by_net=by_net)
+    settings = selfplay_settings(spec, by_net=by_net, on_gpu=models[0].on_gpu)
     unfinished_dir = spec.unfinished if by_net else None  # nets do not continue games of the built-in players
     runner = create_runner(spec, models, settings, stopped)
     slots = len(runner.status)
@@ -201,12 +201,12 @@ def make_concurrency_tuner(
     )
 
 
-def selfplay_settings(spec: SelfplaySpec, *, by_net: bool) -> SelfplaySettings:
-    """Build the selfplay settings from a spec. `by_net` says whether a net evaluates the positions."""
+def selfplay_settings(spec: SelfplaySpec, *, by_net: bool, on_gpu: bool = False) -> SelfplaySettings:
+    """Build the selfplay settings from a spec. The flags say whether a net evaluates the positions, and where."""
     cheap_sims, full_share = spec.playout_cap
     version = spec.search_version
     sims = spec.sims
-    search = selfplay_search_settings(version, sims, spec.target_weight) if by_net else GumbelSettings()
+    search = selfplay_search_settings(version, sims, spec.target_weight, on_gpu=on_gpu) if by_net else GumbelSettings()
     return SelfplaySettings(
         sims=sims,
         cheap_sims=cheap_sims,

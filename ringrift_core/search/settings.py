@@ -19,7 +19,8 @@ SELFPLAY_CONSIDERED_MAX = 16  # selfplay considers one root decision per two sim
 # Version 2: a policy target needs the values of several decisions, even when the best one is obvious.
 SELFPLAY_ROOT_WIDTH = 0.25
 SELFPLAY_TARGET_WEIGHT = 60.0
-SELFPLAY_EFFORT = 0.1  # finds nearly all wins (benchmarks/missed_wins.py); the proofs of more effort hold up a GPU
+SELFPLAY_EFFORT = 1.0  # learns most per second beside a net on a CPU, where the solver is a small part of the cost
+GPU_SELFPLAY_EFFORT = 0.1  # finds nearly all wins (benchmarks/missed_wins.py); the proofs of more effort hold up a GPU
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,12 +75,13 @@ def default_settings(version: int) -> AnySettings:
     return GumbelSettings() if version == GumbelSettings.VERSION else PuctSettings()
 
 
-def selfplay_search_settings(version: int, sims: int, target_weight: float | None = None) -> AnySettings:
-    """Return the settings for selfplay with `sims` simulations. `target_weight` applies to version 2 only."""
+def selfplay_search_settings(
+    version: int, sims: int, target_weight: float | None = None, *, on_gpu: bool = False
+) -> AnySettings:
+    """Return the settings for selfplay with `sims` simulations. The other arguments apply to version 2 only."""
     if version == GumbelSettings.VERSION:
         considered = max(2, min(SELFPLAY_CONSIDERED_MAX, sims // 2))
         return GumbelSettings(considered=considered, value_weight=SELFPLAY_VALUE_WEIGHT)
     weight = SELFPLAY_TARGET_WEIGHT if target_weight is None else target_weight
-    return PuctSettings(
-        root_width=SELFPLAY_ROOT_WIDTH, solver_effort=SELFPLAY_EFFORT, early_stop=0.0, target_weight=weight
-    )
+    effort = GPU_SELFPLAY_EFFORT if on_gpu else SELFPLAY_EFFORT
+    return PuctSettings(root_width=SELFPLAY_ROOT_WIDTH, solver_effort=effort, early_stop=0.0, target_weight=weight)

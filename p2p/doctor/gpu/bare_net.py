@@ -152,7 +152,7 @@ def measure_training_speeds(spec: NetBenchmarkSpec, net: Net, device: torch.devi
 def measure_search(spec: NetBenchmarkSpec, evaluator: NetEvaluator) -> SearchResult:
     """Check the CUDA kernels, whatever earlier jobs have found. If they pass, measure selfplay as a job places it."""
     cuda_devices.release_memory()  # the runner is sized by the free memory
-    settings = SelfplaySettings(search=selfplay_search_settings(spec.search_version, spec.sims, None))
+    settings = SelfplaySettings(search=selfplay_search_settings(spec.search_version, spec.sims, on_gpu=True))
     options = SelfplayBenchOptions(spec.sims, spec.search_version, SELFPLAY_S, threads=spec.threads)
     try:
         check_cuda_kernels(evaluator.net.key, evaluator, settings)

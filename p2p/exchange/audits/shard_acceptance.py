@@ -9,7 +9,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import JobStatus
 from managers.state.records.tasks import NET_FREE_EVALUATORS, SelfplayTask, TrainingTask
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST, UNIFORM_DIGEST
-from ringrift_core.search.settings import selfplay_search_settings
+from ringrift_core.search.settings import GPU_SELFPLAY_EFFORT, SELFPLAY_EFFORT, selfplay_search_settings
 from ringrift_core.selfplay.shard_manifest import ShardManifest
 from ringrift_core.training.replay_window.window_size import reachable_samples
 
@@ -111,5 +111,8 @@ def _search_key(version: object, settings: object) -> str:
     """Encode the search settings in which a shard must match its job.
 
     Those of version 1 are ignored. Those of version 2 are compared, because a guest could save work by changing them.
+    A job chooses the solver's effort by the device that it gets, so both of those match.
     """
+    if isinstance(settings, dict) and settings.get("solver_effort") == GPU_SELFPLAY_EFFORT:
+        settings = settings | {"solver_effort": SELFPLAY_EFFORT}
     return "" if version == 1 else json.dumps([version, settings], sort_keys=True)

@@ -179,7 +179,8 @@ def _start_selfplay(
         slots=options.slots,
         threads=options.threads,
     )
-    settings = spread_over_stages(evaluator.net.key, selfplay_settings(spec, by_net=True))
+    settings = selfplay_settings(spec, by_net=True, on_gpu=evaluator.device.type != "cpu")
+    settings = spread_over_stages(evaluator.net.key, settings)
     runner = _create_runner(spec, evaluator, settings, search_on)
     evaluator.traffic = EvaluationCounters()
     timer = SelfplayTimer(evaluator, settings, runner, options.seed)

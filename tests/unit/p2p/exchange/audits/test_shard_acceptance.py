@@ -58,4 +58,8 @@ def test_a_shard_must_have_the_search_that_the_settings_give_its_job():
 
     assert (record["search"]["target_weight"], mismatch()) == (25, "")
     assert mismatch(search_version=1)
+    on_gpu = selfplay_settings(spec, by_net=True, on_gpu=True).to_record()["search"]
+    assert on_gpu != record["search"]
+    assert not mismatch(search=on_gpu)
+    assert mismatch(search=record["search"] | {"solver_effort": 0.0})
     assert mismatch(search=record["search"] | {"early_stop": 1000.0})
