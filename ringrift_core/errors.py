@@ -42,7 +42,7 @@ class MissingProgramError(RulesError):
 class StorageError(RingriftError):
     """A file is missing, damaged or of another format. `problem` is the message without the path before it."""
 
-    def __init__(self, problem: str, *, path: object = None) -> None:
+    def __init__(self, problem: str = "", *, path: object = None) -> None:
         super().__init__(problem if path is None else f"{path}: {problem}")
         self.problem = problem
 
