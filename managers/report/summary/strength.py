@@ -55,13 +55,16 @@ def compare_strength(learner: Learner, since: float) -> StrengthComparison:
     verdict = (
         None if then is None or is_only_rated_net else judge_gain(then, now, ConfigKey.parse(learner.game).players)
     )
+    is_loss = verdict is not None and verdict.outcome is Outcome.LOSS
+    # A short match against the bundled net may be undecided, although the Elo is clearly below that net's.
+    is_below_bundled = now.vs_bundled.is_weaker or (is_loss and then is not None and then.sha256 is None)
     if verdict is not None and verdict.is_gain:
         change = StrengthChange.STRONGER
-    elif start_reign is None and now.vs_bundled.is_weaker:
+    elif start_reign is None and is_below_bundled:
         change = StrengthChange.BEHIND
     elif verdict is None:
         change = StrengthChange.UNRATED
-    elif verdict.outcome is Outcome.LOSS:
+    elif is_loss:
         change = StrengthChange.WEAKER
     else:
         change = StrengthChange.NO_MEASURED_GAIN

@@ -117,6 +117,15 @@ def test_a_game_from_scratch_is_compared_with_its_first_champion(wins, change):
     assert compare(night_with(*wins, is_adopted=False)).change == change
 
 
+def test_a_first_champion_is_behind_if_only_its_elo_shows_that():
+    night = Night()
+    rating = rating_for_wins(GAME, 10)
+    short_match = rating.vs_bundled.model_copy(update={"high": 0.54})
+    net = night.add_net(GAME, 1, NetStatus.PROMOTED)
+    night.crown(GAME, net, 1, "gate", rating.model_copy(update={"vs_bundled": short_match}))
+    assert compare(night).change == "behind"
+
+
 @pytest.mark.parametrize(
     ("wins", "kind", "change"),
     [((None,), "gate", "unrated"), ((150, None), "gate", "stronger"), ((150, None), "manual", "unrated")],
