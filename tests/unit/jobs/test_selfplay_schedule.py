@@ -249,3 +249,12 @@ def test_the_games_in_play_are_tuned_only_for_a_net_with_a_free_choice(job, monk
     job.run(1, **{"model": "a", "slots": None, **changes})
     assert job.first_playing_max == first
     assert job.reported("progress", "slots") == [(1, later)]
+
+
+@pytest.mark.parametrize(("on_gpu", "effort"), [(False, 1.0), (True, 0.1)])
+def test_the_device_of_the_net_sets_the_effort_of_the_solver(job, monkeypatch, on_gpu, effort):
+    monkeypatch.setattr(NamedEvaluator, "on_gpu", on_gpu)
+    monkeypatch.setattr(selfplay, "create_runner", Mock(return_value=Mock(status=range(4))))
+    job.finishing = {0.5: 1}
+    job.run(1, search_version=2)
+    assert [manifest.header.search["search"]["solver_effort"] for manifest in job.manifests()] == [effort]

@@ -11,12 +11,14 @@ from types import SimpleNamespace
 import pytest
 from cryptography import x509
 
+from managers.machine.gpu_probe import Gpu, GpuProbe, GpuSnapshot
 from managers.machine.node_folder import NodeFolder
 from p2p.cli.node_commands.up import (
     describe_replaced_settings,
     ensure_certificate,
     ensure_cluster_token,
     find_unused_node_folders,
+    list_usable_gpus,
     lock_cluster_folder,
     reject_custom_certificate,
     require_free_ports,
@@ -45,6 +47,12 @@ def test_every_port_that_is_taken_is_named(tmp_path: Path):
         for first in (port, port - 10):  # the first node's, the second node's
             with pytest.raises(RingriftError, match=rf"127\.0\.0\.1:{port} \(Address already in use\).*--port"):
                 require_free_ports(plans(tmp_path, first))
+
+
+def test_only_gpus_that_work_are_divided_among_the_nodes(monkeypatch):
+    gpus = Gpu(0, uuid="GPU-a"), Gpu(1, uuid="GPU-b", trouble="lost"), Gpu(2)
+    monkeypatch.setattr(GpuProbe, "look", lambda _: GpuSnapshot(gpus))
+    assert list_usable_gpus() == ["GPU-a", "2"]
 
 
 def test_a_folder_has_one_cluster_at_a_time(tmp_path: Path):
